@@ -112,7 +112,8 @@ fn dispatch() -> Next {
         ["check-rdb", ..] => checked(process::check_rdb(rest, role.is_none())),
         ["check-aof", ..] => checked(process::check_aof(rest, role.is_none())),
         ["check-config", ..] => {
-            let (args, mode) = (without_sentinel_flag(rest), mode_of(rest, Mode::Server));
+            let args = without_sentinel_flag(rest);
+            let mode = mode_of(rest, Mode::Server);
             checked(Ok(process::check_config(&args, mode, describe)))
         }
         ["server", ..] => return configure(rest, Mode::Server),

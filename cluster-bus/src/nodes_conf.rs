@@ -140,7 +140,8 @@ impl NodesConf {
     /// Parses the content of the file. With `tls_primary` (`tls-cluster yes`), the port in an address is the TLS port.
     pub fn parse(bytes: &[u8], tls_primary: bool) -> Result<NodesConf, ConfError> {
         let mut conf = NodesConf::default();
-        let (mut offset, mut line) = (0, 0);
+        let mut offset = 0;
+        let mut line = 0;
         for raw in bytes.split_inclusive(|&b| b == b'\n') {
             line += 1;
             let parsed = std::str::from_utf8(raw)
@@ -214,7 +215,8 @@ impl NodesConf {
             node.write_line(&mut text, LineFor::File, tls_primary);
             text.push('\n');
         }
-        let (current, voted) = (self.current_epoch, self.last_vote_epoch);
+        let current = self.current_epoch;
+        let voted = self.last_vote_epoch;
         let _ = write!(text, "vars currentEpoch {current} lastVoteEpoch {voted}");
         for candidate in &self.open_votes {
             let _ = write!(text, " openVote {candidate}");

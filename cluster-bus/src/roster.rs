@@ -260,7 +260,9 @@ impl<Id: Clone + PartialEq> Roster<Id> {
                 self.still_complete.push(replica.id);
             }
         }
-        self.awaited.iter_mut().for_each(|replica| replica.has_returned = false);
+        for replica in &mut self.awaited {
+        replica.has_returned = false;
+        }
         self.forget_complete();
     }
 

@@ -64,7 +64,8 @@ impl<'a> Reader<'a> {
     }
 
     fn object(&mut self, len: usize, levels_left: usize) -> Option<Value> {
-        let (mut names, mut values) = (Names::default(), Vec::new());
+        let mut names = Names::default();
+        let mut values = Vec::new();
         for _ in 0..len {
             let Header::Text(Some(name_len)) = self.header()? else { return None };
             names.push(self.text(name_len)?.as_bytes());

@@ -51,7 +51,8 @@ impl Array<'_> {
 
     /// Returns the range of elements that Redis' JSON.ARRTRIM keeps.
     pub fn trimmed(self, start: i64, stop: i64) -> Range<usize> {
-        let (first, last) = (self.nearest(start), self.nearest(stop));
+        let first = self.nearest(start);
+        let last = self.nearest(stop);
         if self.is_empty() || start >= self.len() as i64 || first > last { 0..0 } else { first..last + 1 }
     }
 }

@@ -319,7 +319,8 @@ impl Evictor {
         rng: &mut fastrand::Rng,
         gives_up: &dyn Fn() -> bool,
     ) -> Result<usize, NoVictim> {
-        let (Knobs { policy, lfu, .. }, now_ms) = (self.knobs, self.now_ms);
+        let Knobs { policy, lfu, .. } = self.knobs;
+        let now_ms = self.now_ms;
         let read_keys =
             self.sample_keys.max(SPREAD_KEYS * FULL_SAMPLES / populations.len().max(FULL_SAMPLES));
         let (mut found, mut victims) = (Vec::with_capacity(POOL + read_keys * 3 / 2), 0);

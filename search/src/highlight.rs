@@ -159,7 +159,8 @@ impl Markup {
         if field & (self.highlighted | self.summarized) == 0 {
             return Ok(());
         }
-        let (marks, mut out) = (self.find(field, text, sought, deadline)?, Vec::new());
+        let marks = self.find(field, text, sought, deadline)?;
+        let mut out = Vec::new();
         let tagged = |bytes, marks| {
             self.tagged(text, bytes, if field & self.highlighted == 0 { &[] } else { marks }, deadline)
         };
@@ -189,7 +190,8 @@ impl Markup {
         sought: &Sought<'_>,
         deadline: &Deadline<'_>,
     ) -> Result<Vec<Mark>, Error> {
-        let (mut marks, mut position) = (Vec::new(), 0);
+        let mut marks = Vec::new();
+        let mut position = 0;
         for bytes in words::spans(text) {
             deadline.spend(1 + sought.patterns.len() * bytes.len())?;
             let word = words::normalized(&text[bytes.clone()]);
@@ -213,7 +215,9 @@ impl Markup {
         debug_assert!(
             marks.iter().all(|mark| bytes.start <= mark.bytes.start && mark.bytes.end <= bytes.end)
         );
-        let (mut out, mut at, [open, close]) = (Vec::new(), bytes.start, &self.tags);
+        let mut out = Vec::new();
+        let mut at = bytes.start;
+        let [open, close] = &self.tags;
         for mark in marks {
             deadline.spend(open.len() + close.len())?;
             for piece in [&text[at..mark.bytes.start], open, &text[mark.bytes.clone()], close] {

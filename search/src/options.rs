@@ -43,7 +43,8 @@ pub(crate) struct Options<'a> {
 impl<'a> Options<'a> {
     /// Parses the arguments after the query.
     pub(crate) fn parse(definition: &Definition, args: Args<'a>) -> Result<Options<'a>, Error> {
-        let (mut cursor, mut options) = (Cursor(args), Options::default());
+        let mut cursor = Cursor(args);
+        let mut options = Options::default();
         while let Some(option) = cursor.next() {
             let position = args.len() - cursor.0.len();
             options.parse_one(definition, option, &mut cursor, position)?;

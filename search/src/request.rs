@@ -185,7 +185,8 @@ impl Request {
 
     /// Returns the fields used for matching and sorting. Fields that only affect scores are excluded.
     pub(crate) fn fields(&self, definition: &Definition) -> FieldSet {
-        let (mut fields, mut texts) = (FieldSet::from_iter(self.query.similarities().map(|to| to.field)), 0);
+        let mut fields = FieldSet::from_iter(self.query.similarities().map(|to| to.field));
+        let mut texts = 0;
         self.query.filter.add_fields(&mut fields, &mut texts);
         fields.extend(
             (0..definition.fields.len()).filter(|&place| definition.fields[place].text_bit() & texts != 0),
@@ -296,7 +297,8 @@ impl Request {
     ) -> Result<(), Error> {
         let (Some(markup), Some(content)) = (&self.markup, &self.content) else { return Ok(()) };
         let texts = content.text_fields(definition);
-        let (sought, deadline) = (Sought::new(&self.query.filter, self.language), Deadline::new(is_late));
+        let sought = Sought::new(&self.query.filter, self.language);
+        let deadline = Deadline::new(is_late);
         for (name, value) in page.hits.iter_mut().flat_map(|hit| &mut hit.fields) {
             if let (Some(&field), Some(text)) = (texts.get(name), value) {
                 markup.apply(field, text, &sought, &deadline)?;

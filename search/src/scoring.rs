@@ -38,8 +38,8 @@ pub(crate) struct Figures<'a> {
 
 impl Scorer {
     pub(crate) fn named(name: &[u8], tanh_factor: f64, payload: &[u8]) -> Result<Scorer, Error> {
-        let (tanh, hamming) =
-            (Scorer::Bm25Tanh { factor: tanh_factor }, Scorer::Hamming { payload: payload.to_vec() });
+        let tanh = Scorer::Bm25Tanh { factor: tanh_factor };
+        let hamming = Scorer::Hamming { payload: payload.to_vec() };
         use Scorer::*;
         let mut all =
             [Bm25Std, Bm25Norm, tanh, Bm25, TfIdf, TfIdfDocNorm, DisMax, DocScore, hamming].into_iter();

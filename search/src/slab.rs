@@ -173,7 +173,8 @@ impl<T: Clone + Default> Slab<T> {
 
     /// Adds or replaces an item.
     pub(crate) fn put(&mut self, id: u32, item: T) {
-        let (item_bytes, page) = (self.item_bytes, self.page_mut(id));
+        let item_bytes = self.item_bytes;
+        let page = self.page_mut(id);
         match page.place(id) {
             Ok(place) => page.edit(item_bytes)[place] = item,
             Err(place) => {
@@ -185,7 +186,8 @@ impl<T: Clone + Default> Slab<T> {
                 later.rotate_right(1);
                 later[0] = item;
                 page.used |= 1 << (id as usize % FAN);
-                let (is_full, (branch, page)) = (page.used == u64::MAX, path(id));
+                let is_full = page.used == u64::MAX;
+                let (branch, page) = path(id);
                 self.branches[branch].full |= u64::from(is_full) << page;
                 self.len += 1;
             }
@@ -201,8 +203,10 @@ impl<T: Clone + Default> Slab<T> {
 
     pub(crate) fn remove(&mut self, id: u32) -> Option<T> {
         self.get(id)?;
-        let (item_bytes, page) = (self.item_bytes, self.page_mut(id));
-        let (place, len) = (page.place(id).ok()?, page.len() - 1);
+        let item_bytes = self.item_bytes;
+        let page = self.page_mut(id);
+        let place = page.place(id).ok()?;
+        let len = page.len() - 1;
         let later = &mut page.edit(item_bytes)[place..=len];
         let item = std::mem::take(&mut later[0]);
         later.rotate_left(1);
@@ -210,7 +214,8 @@ impl<T: Clone + Default> Slab<T> {
         if page.items.slice.len() > len + len.min(SPARE) {
             page.set_room(len, item_bytes);
         }
-        let (is_empty, (branch, page)) = (page.used == 0, path(id));
+        let is_empty = page.used == 0;
+        let (branch, page) = path(id);
         self.branches[branch].full &= !(1 << page);
         self.len -= 1;
         if is_empty {
@@ -233,7 +238,8 @@ impl<T> Index<u32> for Slab<T> {
 
 impl<T: Clone + Default> IndexMut<u32> for Slab<T> {
     fn index_mut(&mut self, id: u32) -> &mut T {
-        let (item_bytes, page) = (self.item_bytes, self.page_mut(id));
+        let item_bytes = self.item_bytes;
+        let page = self.page_mut(id);
         let place = page.place(id).expect("the number is in use");
         &mut page.edit(item_bytes)[place]
     }

@@ -74,7 +74,8 @@ impl<T: Copy> Sorted<T> {
         is_before_start: impl Fn(T) -> bool,
         is_before_end: impl Fn(T) -> bool,
     ) -> impl DoubleEndedIterator<Item = &[T]> {
-        let ((first, start), (last, end)) = (self.find(is_before_start), self.find(is_before_end));
+        let (first, start) = self.find(is_before_start);
+        let (last, end) = self.find(is_before_end);
         (first..=last).filter_map(move |at| {
             let leaf = self.leaves.get(at)?;
             leaf.get(if at == first { start } else { 0 }..if at == last { end } else { leaf.len() })

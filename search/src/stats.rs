@@ -197,7 +197,8 @@ fn describe_keys(definition: &Definition) -> Item<'_> {
         [] => Item::List(vec![Item::word("")]),
         prefixes => Item::texts(prefixes),
     };
-    let (rules, language) = (&definition.rules, definition.language);
+    let rules = &definition.rules;
+    let language = definition.language;
     let input = |place: Option<usize>| Some(Item::Text(&rules.inputs[place?].name));
     let pairs = [
         ("key_type", Some(Item::word(if definition.key_type() == KeyType::Hash { "HASH" } else { "JSON" }))),

@@ -91,7 +91,8 @@ impl TagValues {
     }
 
     pub fn reply(shards: Vec<TermCounts>, out: &mut Vec<u8>, resp3: bool) {
-        let (tags, mut reply) = (TermCounts::sum(shards).terms, reply_to(out, resp3));
+        let tags = TermCounts::sum(shards).terms;
+        let mut reply = reply_to(out, resp3);
         reply.set(tags.len());
         tags.into_keys().for_each(|(_, tag)| reply.bulk(&tag));
     }
@@ -109,8 +110,11 @@ pub struct SpellCheck {
 impl SpellCheck {
     /// Parses the arguments after `FT.SPELLCHECK name`.
     pub fn parse(definition: &Definition, args: Args<'_>) -> Result<SpellCheck, Error> {
-        let (mut cursor, mut check, mut edits) = (Cursor(args), SpellCheck::default(), 1);
-        let (text, mut options) = (cursor.value("the query")?, vec![&b"VERBATIM"[..]]);
+        let mut cursor = Cursor(args);
+        let mut check = SpellCheck::default();
+        let mut edits = 1;
+        let text = cursor.value("the query")?;
+        let mut options = vec![&b"VERBATIM"[..]];
         while let Some(option) = cursor.next() {
             match keyword(option).as_str() {
                 "DISTANCE" => edits = cursor.count_in("DISTANCE", 1..=4)?,
@@ -183,7 +187,8 @@ impl SpellCheck {
         out: &mut Vec<u8>,
         resp3: bool,
     ) -> Result<(), Error> {
-        let (mut counts, deadline) = (TermCounts::sum(shards), Deadline::new(is_late));
+        let mut counts = TermCounts::sum(shards);
+        let deadline = Deadline::new(is_late);
         let mut wrong = Vec::from_iter((0..).zip(&self.words));
         wrong.retain(|&(number, (word, ..))| {
             !counts.terms.contains_key(&(number, word.clone())) && !is_excluded(word)

@@ -61,7 +61,8 @@ pub(crate) fn spans(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
 
 /// Returns one of the [`spans`] in lower case, and without its escapes.
 pub(crate) fn normalized(span: &[u8]) -> Vec<u8> {
-    let (mut word, mut is_escape) = (span.to_vec(), false);
+    let mut word = span.to_vec();
+    let mut is_escape = false;
     word.retain(|&byte| {
         is_escape = !is_escape && byte == b'\\';
         !is_escape

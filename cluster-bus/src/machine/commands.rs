@@ -358,7 +358,8 @@ impl Machine {
         self.current_epoch = Epoch(0);
         self.obligations = Default::default();
         notice(cx, "configEpoch set to 0 via CLUSTER RESET HARD".to_owned());
-        let (id, shard) = (NodeId::random(cx.rng), ShardId::random(cx.rng));
+        let id = NodeId::random(cx.rng);
+        let shard = ShardId::random(cx.rng);
         self.nodes.rename(self.me, id);
         let me = self.me_mut();
         me.shard = shard;

@@ -144,7 +144,9 @@ impl Election {
     }
 
     pub(super) fn forget_node(&mut self, idx: NodeIdx) {
-        self.attempts_mut().iter_mut().for_each(|attempt| attempt.voters.retain(|voter| *voter != idx));
+        for attempt in self.attempts_mut() {
+        attempt.voters.retain(|voter| *voter != idx);
+        }
     }
 
     /// Reschedules an in-sync member's next vote request. Voters that do not support in-sync sets vote only after its
@@ -400,7 +402,8 @@ impl Machine {
         };
         self.election =
             Election { cause: Some(cause), starts_ms: cx.now_ms + delay_ms, turn_ms, ..Election::default() };
-        let (rank, offset) = (self.rank(master) + self.lost_ties(master), self.replication.repl_offset);
+        let rank = self.rank(master) + self.lost_ties(master);
+        let offset = self.replication.repl_offset;
         notice(
             cx,
             format!("Start of election delayed for {delay_ms} milliseconds (rank #{rank}, offset {offset})."),
@@ -488,7 +491,8 @@ impl Machine {
     }
 
     pub(super) fn assert_election(&self) {
-        let (election, attempts) = (&self.election, self.election.attempts());
+        let election = &self.election;
+        let attempts = election.attempts();
         debug_assert!(election.cause.is_some() || !election.is_candidate(), "a candidate has no cause");
         debug_assert_eq!(election.is_candidate(), !attempts.is_empty(), "a candidate has asked in no epoch");
         debug_assert!(

@@ -37,7 +37,8 @@ impl Machine {
     /// If this node and another master have the same epoch, the one with the smaller ID takes a new epoch. The node
     /// with the greatest ID never changes its epoch, so the process terminates.
     pub(super) fn resolve_epoch_collision(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
-        let (other, me) = (&self.nodes[sender], self.me());
+        let other = &self.nodes[sender];
+        let me = self.me();
         let collides = other.is_master()
             && me.is_master()
             && header.config_epoch == me.config_epoch
@@ -59,7 +60,8 @@ impl Machine {
         self.current_epoch = self.current_epoch.next();
         self.me_mut().config_epoch = self.current_epoch;
         self.todo.save_and_sync();
-        let (label, epoch) = (self.label(sender), self.current_epoch);
+        let label = self.label(sender);
+        let epoch = self.current_epoch;
         let text = format!("WARNING: configEpoch collision with node {label}. configEpoch set to {epoch}");
         log(cx, LogLevel::Verbose, text);
     }

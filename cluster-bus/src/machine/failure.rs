@@ -40,12 +40,14 @@ impl Machine {
             (true, Some(at)) => reports[at].1 = cx.now_ms,
             (true, None) => {
                 reports.push((sender, cx.now_ms));
-                let (from, about) = (self.label(sender), self.label(idx));
+                let from = self.label(sender);
+                let about = self.label(idx);
                 log(cx, LogLevel::Verbose, format!("Node {from} reported node {about} as not reachable."));
             }
             (false, Some(at)) => {
                 reports.remove(at);
-                let (from, about) = (self.label(sender), self.label(idx));
+                let from = self.label(sender);
+                let about = self.label(idx);
                 log(cx, LogLevel::Verbose, format!("Node {from} reported node {about} is back online."));
             }
             (false, None) => {}
@@ -96,7 +98,8 @@ impl Machine {
         if self.nodes[failing].has(NodeFlags::FAIL.with(NodeFlags::MYSELF)) {
             return;
         }
-        let (from, about) = (self.label(sender), self.label(failing));
+        let from = self.label(sender);
+        let about = self.label(failing);
         notice(cx, format!("FAIL message received from {from} about {about}"));
         self.set_failed(cx, failing);
     }

@@ -124,7 +124,9 @@ impl Machine {
             return HandoverProgress::Waiting;
         }
         self.handover.asked_ms = cx.now_ms;
-        links.into_iter().for_each(|link| self.send_short(cx, link, ShortMessage::HandOver { repl_offset }));
+        for link in links {
+        self.send_short(cx, link, ShortMessage::HandOver { repl_offset });
+        }
         HandoverProgress::Waiting
     }
 

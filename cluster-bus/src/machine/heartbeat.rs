@@ -253,7 +253,8 @@ impl Machine {
     }
 
     fn process_extensions(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, extensions: &[Extension<'_>]) {
-        let (mut hostname, mut human_nodename) = ("", "");
+        let mut hostname = "";
+        let mut human_nodename = "";
         for extension in extensions {
             match extension {
                 Extension::Hostname(name) => hostname = printable(name),

@@ -23,7 +23,8 @@ impl Machine {
             && self.me().id < node.id;
         let outgoing = node.link.filter(|_| is_wanted).and_then(|link| self.links.get(link));
         let Some(outgoing) = outgoing.filter(|link| link.is_direct()) else { return };
-        let (ip, bus_port) = (node.address.ip, node.address.bus_port);
+        let ip = node.address.ip;
+        let bus_port = node.address.bus_port;
         if let Some(old) = node.idle_link {
             let is_usable = self.links.get(old).is_some_and(|old| match old.answered_ms {
                 Some(_) => old.peer_run == outgoing.peer_run,

@@ -281,7 +281,8 @@ impl Machine {
     /// been meant for the previous node at this address. In that case the peer still uses the retired link, and must be
     /// made to reconnect.
     pub(super) fn close_retired_links(&mut self, cx: &mut Cx<'_>) {
-        let (Links { by_id, retired, .. }, nodes) = (&mut self.links, &self.nodes);
+        let Links { by_id, retired, .. } = &mut self.links;
+        let nodes = &self.nodes;
         let lacks_inbound = |entry: &Link| entry.node.is_some_and(|idx| nodes[idx].inbound.is_none());
         let is_due = |(link, at_ms): &mut (LinkId, i64)| {
             *at_ms <= cx.now_ms || link.is_incoming() && by_id.get(link).is_some_and(lacks_inbound)
@@ -302,7 +303,8 @@ impl Machine {
     /// Returns false if the node is unknown.
     pub fn kill_links(&mut self, cx: &mut Cx<'_>, id: &[u8], to: bool, from: bool) -> bool {
         let Some(idx) = self.lookup(id) else { return false };
-        let (link, inbound) = (self.nodes[idx].link, self.nodes[idx].inbound);
+        let link = self.nodes[idx].link;
+        let inbound = self.nodes[idx].inbound;
         for link in link.filter(|_| to).into_iter().chain(inbound.filter(|_| from)) {
             self.close_link(cx, link);
         }

@@ -67,7 +67,8 @@ impl Machine {
         if self.lost.slots.is_empty() {
             return;
         }
-        let (lost, master) = (std::mem::take(&mut self.lost.slots), self.my_shard_master());
+        let lost = std::mem::take(&mut self.lost.slots);
+        let master = self.my_shard_master();
         // An atomic import deletes old keys itself.
         let is_foreign = |slot: &Slot| {
             self.slots.owner(*slot) != master

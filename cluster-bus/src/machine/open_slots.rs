@@ -85,7 +85,8 @@ impl Machine {
     /// Whether `link` is this master's outgoing link to a replica, or to a node that may become its replica on the next
     /// heartbeat.
     pub(super) fn leads_to_follower(&self, link: LinkId, peer: NodeIdx) -> bool {
-        let (node, me) = (&self.nodes[peer], self.me());
+        let node = &self.nodes[peer];
+        let me = self.me();
         !link.is_incoming() && (node.master == Some(self.me) || me.is_master() && node.shard == me.shard)
     }
 
@@ -234,7 +235,9 @@ impl Machine {
                 continue;
             }
             let all = self.slots.migrating.values_mut().chain(self.slots.importing.values_mut());
-            all.filter(|other| **other == old).for_each(|other| *other = new);
+            for other in all.filter(|other| **other == old) {
+            *other = new;
+            }
             self.todo.save_and_update();
             self.todo.open_slots = true;
         }

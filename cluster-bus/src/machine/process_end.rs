@@ -53,7 +53,8 @@ impl Machine {
     pub(super) fn note_serving(&mut self, cx: &Cx<'_>, master: NodeIdx, link: LinkId) -> bool {
         let Some(link) = self.links.get_mut(link) else { return false };
         link.is_used_by_master = true;
-        let (serving_run, created_ms) = (link.peer_run, link.created_ms);
+        let serving_run = link.peer_run;
+        let created_ms = link.created_ms;
         let before = self.nodes[master].process;
         let is_same_run = before.serving_run == serving_run;
         let is_from_before = |ended_ms| created_ms <= ended_ms && cx.now_ms - ended_ms < CLOSE_SPREADS_MS;
@@ -84,7 +85,8 @@ impl Machine {
 
     /// Handles a link that the peer has closed gracefully.
     pub(super) fn link_closed(&mut self, cx: &mut Cx<'_>, id: LinkId) {
-        let (link, is_idle) = (self.links.get(id).copied(), self.is_idle_link(id));
+        let link = self.links.get(id).copied();
+        let is_idle = self.is_idle_link(id);
         self.note_close(cx, id);
         self.remove_link(id);
         let Some(link) = link.filter(|link| link.is_direct() && !link.is_retired) else { return };

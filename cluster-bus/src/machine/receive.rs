@@ -59,7 +59,8 @@ impl Machine {
             Body::Fail { node } => self.process_fail(cx, sender, header, node),
             Body::Publish { channel, message, sharded } => {
                 if sender.is_some() {
-                    let (channel, message) = (channel.to_vec(), message.to_vec());
+                    let channel = channel.to_vec();
+                    let message = message.to_vec();
                     cx.out.push(Action::DeliverPublish { channel, message, sharded: *sharded });
                 }
             }

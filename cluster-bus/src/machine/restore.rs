@@ -46,12 +46,15 @@ impl Machine {
         }
         // The parser guarantees that one node is flagged MYSELF.
         let me = me.unwrap_or_else(|| {
-            let (id, shard) = (NodeId::random(cx.rng), ShardId::random(cx.rng));
+            let id = NodeId::random(cx.rng);
+            let shard = ShardId::random(cx.rng);
             nodes.add(Node::new(id, shard, NodeFlags::MYSELF.with(NodeFlags::MASTER), cx.now_ms))
         });
         let mut machine = Machine::assemble(cx, nodes, me, config);
         machine.current_epoch = conf.current_epoch;
-        conf.nodes.iter().for_each(|record| machine.restore_relations(cx, record));
+        for record in &conf.nodes {
+        machine.restore_relations(cx, record);
+        }
         machine.current_epoch = machine.max_epoch();
         machine.restore_obligations(cx, conf);
         machine.restore_sets(cx, conf);
@@ -136,7 +139,8 @@ impl Machine {
     /// Restores this voter's obligations. To be safe, assumes that it granted leases and cast its open votes just
     /// before the restart.
     fn restore_obligations(&mut self, cx: &Cx<'_>, conf: &NodesConf) {
-        let (epoch, until_ms) = (conf.last_vote_epoch, cx.steady_ms + self.config.auth_timeout_ms());
+        let epoch = conf.last_vote_epoch;
+        let until_ms = cx.steady_ms + self.config.auth_timeout_ms();
         let open_vote = |id| {
             let candidate = self.nodes.find(id).filter(|_| self.me().is_voter())?;
             Some(OpenVote { candidate, master: self.nodes[candidate].master?, epoch, until_ms })
@@ -145,7 +149,9 @@ impl Machine {
         self.obligations = Obligations::restore(epoch, open, conf.pledges.clone());
         if self.me().is_voter() {
             let until_ms = cx.steady_ms + self.config.promise_ms();
-            self.nodes.iter().for_each(|(idx, _)| self.obligations.promise(idx, until_ms, until_ms));
+            for (idx, _) in self.nodes.iter() {
+            self.obligations.promise(idx, until_ms, until_ms);
+            }
         }
     }
 

@@ -111,7 +111,8 @@ impl Machine {
         // for the original's.
         let node = &self.nodes[if self.is_duplicate { self.me } else { master }];
         let address = if self.is_duplicate { Address::default() } else { node.address };
-        let (ip, port) = (address.ip, address.client_port(self.config.tls_replication));
+        let ip = address.ip;
+        let port = address.client_port(self.config.tls_replication);
         let is_same_node = self.replicates_from.is_some_and(|(id, ..)| id == node.id);
         // Keep the master's last address until a new one is known. Report a new master even without an address, so that
         // the server disconnects from the old one.
@@ -126,7 +127,8 @@ impl Machine {
     /// Slots that the master has just imported are ignored, because the successor takes them too.
     pub(super) fn follow_successor_without_slots(&mut self, cx: &mut Cx<'_>, sender: NodeIdx) {
         let Some(old) = self.my_shard_master() else { return };
-        let (node, master) = (&self.nodes[sender], &self.nodes[old]);
+        let node = &self.nodes[sender];
+        let master = &self.nodes[old];
         let is_successor = node.is_master()
             && node.shard == master.shard
             && node.succession == master.succession

@@ -95,7 +95,8 @@ impl Machine {
         let Some(entry) = self.links.get(link).filter(|entry| entry.up) else { return };
         // Omit the endpoints for an unknown peer. This node would not record the link's close, so the peer must not
         // treat it as evidence of an exit.
-        let (peer, endpoints) = (entry.node, entry.node.and(entry.endpoints));
+        let peer = entry.node;
+        let endpoints = peer.and(entry.endpoints);
         let is_idle = self.is_idle_link(link);
         if let (Some(idx), Heartbeat::Ping, false) = (peer, kind, link.is_incoming() || is_idle) {
             self.nodes[idx].ping_sent_ms = cx.now_ms;
@@ -111,7 +112,9 @@ impl Machine {
         let body = Body::Heartbeat { kind, gossip, extensions };
         let message_type = body.message_type();
         let mut header = self.header(self.heartbeat_flags(peer), endpoints);
-        header.balas.iter_mut().for_each(|fields| fields.is_on_idle_link = is_idle);
+        if let Some(fields) = &mut header.balas {
+        fields.is_on_idle_link = is_idle;
+        }
         let frame = Message { header, body }.encode_shared();
         self.post(cx, link, message_type, frame);
     }
@@ -145,7 +148,8 @@ impl Machine {
     /// Sends an unsolicited PONG, to announce a change immediately.
     pub(super) fn broadcast_pong(&mut self, cx: &mut Cx<'_>, audience: Audience) {
         for idx in self.nodes.indices() {
-            let (node, me) = (&self.nodes[idx], self.me());
+            let node = &self.nodes[idx];
+            let me = self.me();
             let is_in_my_shard = node.is_replica()
                 && node.master.is_some_and(|master| master == self.me || me.master == Some(master));
             if idx == self.me || node.in_handshake() || (audience == Audience::MyShard && !is_in_my_shard) {

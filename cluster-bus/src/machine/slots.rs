@@ -76,7 +76,8 @@ impl Machine {
             is_newer.then_some(owner)
         });
         if let Some(owner) = newer_owner {
-            let (about, to) = (self.nodes[owner].id, self.nodes[sender].id);
+            let about = self.nodes[owner].id;
+            let to = self.nodes[sender].id;
             let text =
                 format!("Node {to} has old slots configuration, sending an UPDATE message about {about}");
             log(cx, LogLevel::Verbose, text);
@@ -174,7 +175,8 @@ impl Machine {
 
     /// Logs that this node stays a master without slots.
     pub(super) fn log_last_slot_gone(&self, cx: &mut Cx<'_>, owner: NodeIdx) {
-        let (label, shard) = (self.label(owner), self.nodes[owner].shard);
+        let label = self.label(owner);
+        let shard = self.nodes[owner].shard;
         notice(
             cx,
             format!("Node {label} of shard {shard} has taken my last slot. I am now an empty primary."),

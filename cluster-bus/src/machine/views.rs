@@ -245,7 +245,8 @@ impl Machine {
         for (idx, node) in self.nodes.iter().filter(|(_, node)| !node.in_handshake() && node.master.is_none())
         {
             let head = self.master_by_shard_id(idx, |_| true);
-            let (id, slots) = (self.nodes[head].shard, self.nodes[head].slots.ranges());
+            let id = self.nodes[head].shard;
+            let slots = self.nodes[head].slots.ranges();
             let nodes = &mut shards.entry(head).or_insert(ShardView { id, slots, nodes: Vec::new() }).nodes;
             let at = if head == idx { 0 } else { nodes.len() };
             nodes.splice(at..at, std::iter::once(&idx).chain(&node.replicas).map(|idx| self.view(*idx)));
@@ -303,7 +304,8 @@ impl Machine {
         };
         let (migrating, importing): (Vec<_>, Vec<_>) =
             (moves(Direction::Migrating), moves(Direction::Importing));
-        let (held, stranded) = (self.held_slots(false), self.held_slots(true));
+        let held = self.held_slots(false);
+        let stranded = self.held_slots(true);
         RoutingTable {
             is_settled: migrating.is_empty()
                 && importing.is_empty()

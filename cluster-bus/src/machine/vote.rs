@@ -82,7 +82,8 @@ impl Machine {
         }
         for slot in bitmap_slots(header.slots).filter(|slot| !self.slots.is_unclaimed(*slot)) {
             let Some(owner) = self.slots.owner(slot) else { continue };
-            let (epoch, requested) = (self.nodes[owner].config_epoch, header.config_epoch);
+            let epoch = self.nodes[owner].config_epoch;
+            let requested = header.config_epoch;
             if epoch > requested {
                 let reason = format!("slot {slot} epoch ({epoch}) > reqEpoch ({requested})");
                 return Err(Denial { reason, newer_owner: Some(owner) });

@@ -95,12 +95,14 @@ impl<'a> Body<'a> {
             MessageType::MfStart => exactly(0, Body::MfStart),
             MessageType::Update => {
                 let config_epoch = Epoch(u64_at(frame, at)?);
-                let (node, slots) = (id_at(frame, at + 8)?, field(frame, at + 48)?);
+                let node = id_at(frame, at + 8)?;
+                let slots = field(frame, at + 48)?;
                 exactly(UPDATE_LEN, Body::Update { config_epoch, node, slots })
             }
             MessageType::Module => {
                 let len = u32_at(frame, at + 8)? as usize;
-                let (module, kind) = (*field(frame, at)?, field::<1>(frame, at + 12)?[0]);
+                let module = *field(frame, at)?;
+                let kind = field::<1>(frame, at + 12)?[0];
                 let payload = frame.get(at + MODULE_HEAD_LEN..).unwrap_or_default();
                 exactly(MODULE_HEAD_LEN + len, Body::Module { module, kind, payload })
             }

@@ -63,7 +63,8 @@ impl ShortMessage {
         }
         let value = u64_at(frame, VALUE).ok()?;
         let (high, low) = (u16_at(frame, DURATION_HIGH).ok()?, u16_at(frame, DURATION_LOW).ok()?);
-        let (sent_ms, duration_ms) = (value.cast_signed(), u32::from(high) << 16 | u32::from(low));
+        let sent_ms = value.cast_signed();
+        let duration_ms = u32::from(high) << 16 | u32::from(low);
         match u16_at(frame, TYPE).ok()? {
             LEASE_REQUEST => Some(ShortMessage::LeaseRequest { sent_ms, limit_ms: duration_ms }),
             LEASE_GRANT => Some(ShortMessage::LeaseGrant { sent_ms, promise_ms: duration_ms }),

@@ -107,7 +107,9 @@ impl Value {
             Node::Record(.., block) if block::is_unique(block) => {
                 move_block(block, mover);
                 block.with_arc_mut(|arc| {
-                    Arc::get_mut(arc).into_iter().for_each(|record| move_block(record.header_mut(), mover));
+                    if let Some(record) = Arc::get_mut(arc) {
+                    move_block(record.header_mut(), mover);
+                    }
                 });
             }
             Node::Branch(_, parts) => move_vec(parts, mover),

@@ -105,7 +105,9 @@ pub fn for_each_block(dictionary: &[u8], texts: &[&[u8]], mut check: impl FnMut(
     };
     for text in texts {
         codec.compress(Shape { key_len: 0, expires: false }, text, |stored| {
-            stored.into_iter().for_each(|stored| check(text, &stored.0[HEADER_BYTES..], &stored.to_vec()))
+            if let Some(stored) = stored {
+            check(text, &stored.0[HEADER_BYTES..], &stored.to_vec());
+            }
         });
     }
 }

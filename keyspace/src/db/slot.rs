@@ -362,7 +362,9 @@ impl SlotData {
         let (own_save, other_save) = (self.take_slow_save(), other.take_slow_save());
         self.swap_entries(other);
         for (data, save) in [(self, other_save), (other, own_save)] {
-            save.into_iter().for_each(|save| data.start_slow_save(save));
+            if let Some(save) = save {
+            data.start_slow_save(save);
+            }
         }
     }
 

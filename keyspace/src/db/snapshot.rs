@@ -308,7 +308,9 @@ impl SlowSave {
         let Some(saver) = self.saver.upgrade() else { return true };
         let expected_keys = portion.keys.min(WALK_STEP.keys);
         table.prefetch_scan(self.cursor, expected_keys, Entry::prefetch_with_value);
-        let (mut entries, mut bytes, mut is_done) = (Vec::with_capacity(2 * expected_keys), 0, false);
+        let mut entries = Vec::with_capacity(2 * expected_keys);
+        let mut bytes = 0;
+        let mut is_done = false;
         while !is_done && entries.len() < portion.keys && bytes < portion.bytes {
             self.cursor = table.scan(self.cursor, |entry| {
                 bytes += entry.memory_bytes();

@@ -297,7 +297,9 @@ impl Chunk {
     /// last.
     #[cold]
     fn arrange(&mut self, capacity: usize, front: Size) {
-        let (Pos(used), old_data, old_headers) = (self.end(), indices(&self.data), indices(&self.headers));
+        let Pos(used) = self.end();
+        let old_data = indices(&self.data);
+        let old_headers = indices(&self.headers);
         let headers_end = capacity as u32 - front.headers;
         self.data = front.data..front.data + used.data;
         self.headers = headers_end - used.headers..headers_end;

@@ -224,7 +224,10 @@ fn parse_line(line: &str) -> Result<(FileInfo, &str), &'static str> {
     if words.len() < 6 || words.len() % 2 != 0 {
         return Err(INVALID);
     }
-    let (mut name, mut seq, mut kind, mut start_offset) = (None, 0, None, None);
+    let mut name = None;
+    let mut seq = 0;
+    let mut kind = None;
+    let mut start_offset = None;
     for pair in words.chunks(2) {
         let (key, value) = (pair[0].as_str(), pair[1].as_str());
         if key.eq_ignore_ascii_case("file") {

@@ -221,7 +221,10 @@ fn compress_in_blocks(
     out: &mut Pieces<'_, '_>,
     parts: impl Iterator<Item = impl AsRef<[u8]>>,
 ) -> Option<Vec<Box<[u8]>>> {
-    let (mut blocks, mut compressed, mut done, mut compressed_len) = (Vec::new(), Vec::new(), 0, 0);
+    let mut blocks = Vec::new();
+    let mut compressed = Vec::new();
+    let mut done = 0;
+    let mut compressed_len = 0;
     for part in parts {
         for block in part.as_ref().chunks(LZF_BLOCK_BYTES) {
             compressed.clear();

@@ -166,7 +166,9 @@ impl RawForm {
         // In the oldest stream encoding, groups cannot be decoded without the entries.
         if kind == kind::STREAM_LISTPACKS || Layout::of(kind, self.dialect).and_then(Layout::items).is_none()
         {
-            self.decode_from(&mut input)?.into_iter().for_each(|value| take(Part::Whole(value)));
+            if let Some(value) = self.decode_from(&mut input)? {
+            take(Part::Whole(value));
+            }
             return Ok(());
         }
         self.parts_of(&mut input, &mut |part| {
@@ -180,7 +182,9 @@ impl RawForm {
             let (mut rest, value) = input.into_parts();
             value.read_to_end(&mut rest).map_err(|source| RdbError::Io { offset, source })?;
             let (_, state) = self.decode_tail(&tail, rest.strip_prefix(SUPPLEMENT).unwrap_or(supplement))?;
-            state.into_iter().for_each(|state| take(Part::StreamState(state)));
+            if let Some(state) = state {
+            take(Part::StreamState(state));
+            }
         }
         Ok(())
     }

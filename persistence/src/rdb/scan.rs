@@ -200,7 +200,9 @@ impl<'r> Scanner<'r> {
         let (count_at, total) = (walk.copy.len(), walk.len()?);
         let (items_at, mut bytes) = (walk.copy.len(), walk.bytes);
         let part = |value: &[u8], count| form.decode_part(&value[..count_at], count, &value[items_at..]);
-        let (mut count, mut part_end, mut has_small_items) = (0, SMALL_BYTES_MAX, true);
+        let mut count = 0;
+        let mut part_end = SMALL_BYTES_MAX;
+        let mut has_small_items = true;
         for _ in 0..total {
             if bytes > part_end {
                 if has_small_items {

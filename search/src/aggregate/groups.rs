@@ -92,7 +92,8 @@ impl<'a> Groups<'a> {
     ) -> Result<Rows, Error> {
         let mut keys = vec![Box::default(); self.numbers.len()];
         self.numbers.into_iter().for_each(|(key, number)| keys[number] = key);
-        let (mut rows, mut states) = (Rows::default(), self.states.into_iter());
+        let mut rows = Rows::default();
+        let mut states = self.states.into_iter();
         rows.total = keys.len() as u64;
         for key in keys {
             let mut row = read_row(&mut Reader(&key))?;

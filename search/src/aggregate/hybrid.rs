@@ -69,7 +69,8 @@ impl Hybrid {
             hybrid.parse_fusion(cursor)?;
         }
         let pipeline = [&[&b"*"[..], b"DIALECT", b"2"], cursor.0].concat();
-        let (syntax, window) = (Syntax::parse(&pipeline)?, hybrid.window.to_string());
+        let syntax = Syntax::parse(&pipeline)?;
+        let window = hybrid.window.to_string();
         let page = [&b"NOCONTENT"[..], b"WITHSCORES", b"LIMIT", b"0", window.as_bytes()];
         for search in &mut hybrid.searches {
             page.iter().chain(&syntax.search[1..]).for_each(|word| search.push(word));
@@ -118,7 +119,8 @@ impl Hybrid {
 
     fn parse_vector(&mut self, definition: &Definition, cursor: &mut Cursor<'_>) -> Result<(), Error> {
         expect(cursor, "VSIM")?;
-        let (name, vector) = (bare(cursor.value("VSIM")?), cursor.value("VSIM")?);
+        let name = bare(cursor.value("VSIM")?);
+        let vector = cursor.value("VSIM")?;
         let Some(Kind::Vector { space, .. }) = definition.field(name).map(|(_, field)| field.kind) else {
             return Err(Error::ExpectedField("VECTOR", 0, name.into()));
         };
@@ -156,7 +158,8 @@ impl Hybrid {
     }
 
     fn parse_similarity(&mut self, similarity: &mut Similarity<'_>, args: Args<'_>) -> Result<(), Error> {
-        let (mut list, attributes) = (Cursor(args), &mut similarity.attributes);
+        let mut list = Cursor(args);
+        let attributes = &mut similarity.attributes;
         while let Some(option) = list.next() {
             match keyword(option).as_str() {
                 "K" => similarity.k = list.count_in("K", 1..=usize::MAX)?,
@@ -217,7 +220,8 @@ impl Hybrid {
 
     /// Ranks the hits of both searches, and returns the arguments of the aggregation that makes the result.
     pub fn fuse(&self, pages: &[Hits; 2], is_late: &dyn Fn() -> bool) -> Result<ArgVec, Error> {
-        let (deadline, mut by_key) = (&Deadline::new(is_late), BTreeMap::new());
+        let deadline = &Deadline::new(is_late);
+        let mut by_key = BTreeMap::new();
         for (search, page) in pages.iter().enumerate() {
             for (hit, rank) in page.hits.iter().zip(1..) {
                 deadline.spend(1)?;
@@ -246,7 +250,8 @@ impl Hybrid {
 
     /// Returns the keys and scores of one search, for its cursor.
     pub fn table(&self, search: usize, page: &Hits, is_late: &dyn Fn() -> bool) -> Result<Table, Error> {
-        let (deadline, mut rows) = (&Deadline::new(is_late), Rows::default());
+        let deadline = &Deadline::new(is_late);
+        let mut rows = Rows::default();
         for hit in &page.hits {
             rows.push(&[Value::Text(hit.key.clone()), Value::Number(self.score(search, hit))], deadline)?;
         }

@@ -156,7 +156,8 @@ impl Loader<'_> {
         next: &[KeyInput],
         wanted: &[KeyInput],
     ) -> Result<ControlFlow<bool>, Error> {
-        let (mut exists, mut later) = (Ok(false), None);
+        let mut exists = Ok(false);
+        let mut later = None;
         (self.read_key)(found.key(self.index), &mut |source, is_written| {
             later = (is_written || found.is_outdated).then(|| Document::extract(self.definition, source));
             exists =
@@ -173,12 +174,14 @@ impl Loader<'_> {
 
     /// Like [`Loader::read_index`], but for a newer version of the key. Returns false if that version does not match.
     fn read_later(&self, row: &mut [Value], found: &Found, later: Document) -> Result<bool, Error> {
-        let (key, fields) = (found.key(self.index), &self.inputs.fields);
+        let key = found.key(self.index);
+        let fields = &self.inputs.fields;
         self.deadline.spend(later.growth_bytes() / BYTES_PER_WORK + self.request.query.clauses)?;
         if !found.is_outdated && self.index.is_current(key, &later, fields) {
             return self.read_index(row, self.index, found).map(|()| true);
         }
-        let (alone, mut matches) = (self.index.of_one(key, later, fields), false);
+        let alone = self.index.of_one(key, later, fields);
+        let mut matches = false;
         alone.for_each_match(self.request, false, None, &|| false, &mut |again| {
             matches = true;
             self.read_index(row, &alone, &Found::new(again, found.score)).map(ControlFlow::Break)

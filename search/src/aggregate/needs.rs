@@ -14,7 +14,8 @@ pub(super) struct Need {
 
 /// Returns the first use of each column, or `None` for an unused column.
 pub(super) fn of_columns(stages: &[Stage], is_in_reply: impl Fn(usize) -> bool) -> Vec<Option<Need>> {
-    let (mut needs, mut now) = (vec![None; stages[0].width], Need::default());
+    let mut needs = vec![None; stages[0].width];
+    let mut now = Need::default();
     let mut note =
         |columns: &[usize], now| columns.iter().for_each(|&column| _ = needs[column].get_or_insert(now));
     for stage in stages {

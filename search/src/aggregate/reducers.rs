@@ -98,7 +98,8 @@ impl Reducer {
         let values = match (self, &mut *state) {
             (Pick { columns, selection, shape }, State::Top(top)) => {
                 let mut picked: Row = columns.iter().map(|&column| row[column].clone()).collect();
-                let (work, is_sample) = (work(&picked), matches!(shape, Shape::Sample));
+                let work = work(&picked);
+                let is_sample = matches!(shape, Shape::Sample);
                 picked.extend(is_sample.then(|| Value::Number(rng.f64())));
                 if !is_sample || picked[0].exists() {
                     top.offer(selection, picked.into());
@@ -152,7 +153,8 @@ impl Reducer {
             }
             // Unlike a plain sum of squares, this stays exact for large numbers that are close together.
             Reducer::Deviation(_) => {
-                let (distance, share) = (other.value - summary.value, other.count / count.max(1.0));
+                let distance = other.value - summary.value;
+                let share = other.count / count.max(1.0);
                 summary.squares += other.squares + summary.count * share * distance * distance;
                 summary.value += distance * share;
             }
@@ -182,7 +184,9 @@ impl Reducer {
         match (state, part) {
             (State::Summary(summary), Value::Text(bytes)) => {
                 let mut numbers = unpacked(&bytes);
-                let (count, value, squares) = (numbers.next()?, numbers.next()?, numbers.next()?);
+                let count = numbers.next()?;
+                let value = numbers.next()?;
+                let squares = numbers.next()?;
                 let rest = numbers.next().map(|rest| rest as i16);
                 self.combine(summary, Summary { count, value, squares, rest });
             }

@@ -68,7 +68,8 @@ impl Aggregation {
     /// store complete rows instead: when it groups rows, limits unsorted rows, or needs every loaded column to select
     /// them.
     pub fn plan_pages(&self) -> Option<Rounds> {
-        let (loading, selections) = (self.stages.len(), self.selections());
+        let loading = self.stages.len();
+        let selections = self.selections();
         if self.round.is_some() || self.cursor.is_none() || selections.len() < loading {
             return None;
         }
@@ -84,7 +85,8 @@ impl Aggregation {
     /// Reduces the aggregation to one round. Rows get an extra column, which holds the reference in the first round and
     /// the reference's position in the second.
     pub(super) fn narrow(&mut self, stages: usize, round: Round) {
-        let (width, stages) = (self.stages[0].width, stages.min(self.selections().len()));
+        let width = self.stages[0].width;
+        let stages = stages.min(self.selections().len());
         let all = |keys| End::Select(Selection::first(usize::MAX, keys));
         let is_complete = stages == self.stages.len();
         if matches!(round, Round::Select) && self.plan_pages().is_some_and(Rounds::has_sorted_pages) {
@@ -111,7 +113,8 @@ impl Aggregation {
     }
 
     pub(super) fn reference(&self, index: &Index, found: &Found) -> Value {
-        let (mut out, key) = (Writer::default(), found.key(index));
+        let mut out = Writer::default();
+        let key = found.key(index);
         out.0.reserve(size_of::<u64>() + key.len());
         out.number(index.fingerprint(found.doc, &self.inputs.fields));
         if self.inputs.has_score {
@@ -149,7 +152,9 @@ impl Aggregation {
         seed: u64,
         is_late: &dyn Fn() -> bool,
     ) -> Result<Option<Table>, Error> {
-        let (deadline, width, mut rows) = (&Deadline::new(is_late), self.stages[0].width, Rows::default());
+        let deadline = &Deadline::new(is_late);
+        let width = self.stages[0].width;
+        let mut rows = Rows::default();
         let needs = needs::of_columns(&self.stages[..rounds.selecting], |_| false);
         while let Some(before) = selected.rows.pop(width, deadline)? {
             let is_same = |row: &Vec<Value>| {

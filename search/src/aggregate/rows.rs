@@ -72,7 +72,8 @@ impl Rows {
 
     /// Returns a copy with every [`Value::Integer`] rounded to a double, for nodes that cannot decode that variant.
     pub(super) fn rounded(&self) -> Rows {
-        let (mut input, mut buffer) = (Reader(&self.buffer.0[self.start..]), Writer::default());
+        let mut input = Reader(&self.buffer.0[self.start..]);
+        let mut buffer = Writer::default();
         while let Ok(mut row) = read_row(&mut input) {
             row.iter_mut().for_each(Value::round);
             buffer.list(&row, write_value);
@@ -82,7 +83,8 @@ impl Rows {
 
     pub fn decode(bytes: &[u8]) -> Option<Rows> {
         let mut input = Reader(bytes.strip_prefix(&[VERSION])?);
-        let (total, len) = (input.number()?, input.number()?.try_into().ok()?);
+        let total = input.number()?;
+        let len = input.number()?.try_into().ok()?;
         Some(Rows { total, len, buffer: Writer(input.0.to_vec()), start: 0 })
     }
 }

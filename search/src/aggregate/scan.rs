@@ -43,8 +43,9 @@ impl Aggregation {
         seed: u64,
         is_late: &dyn Fn() -> bool,
     ) -> Result<Rows, Error> {
-        let (Aggregation { request, inputs, .. }, stage, deadline) =
-            (self, &self.stages[0], &Deadline::new(is_late));
+        let Aggregation { request, inputs, .. } = self;
+        let stage = &self.stages[0];
+        let deadline = &Deadline::new(is_late);
         let sought = Sought::new(&request.query.filter, request.language);
         let loader =
             Loader { inputs, steps: &stage.steps, definition, index, request, sought, read_key, deadline };
@@ -70,7 +71,8 @@ impl<'a> Scan<'a> {
         &self,
         mut visit: impl FnMut(&Found) -> Result<ControlFlow<()>, Error>,
     ) -> Result<(), Error> {
-        let (Loader { index, request, inputs, .. }, mut score_unit) = (&self.loader, 1.0);
+        let Loader { index, request, inputs, .. } = &self.loader;
+        let mut score_unit = 1.0;
         if inputs.has_score && request.scorer == Scorer::Bm25Norm {
             score_unit = f64::MIN_POSITIVE;
             index.for_each_match(request, true, self.is_visible, self.is_late, &mut |found| {
@@ -96,7 +98,8 @@ impl<'a> Scan<'a> {
     }
 
     fn all(&self) -> Result<Rows, Error> {
-        let ((mut run, mut row), early) = (self.start(), self.loader.inputs.early());
+        let (mut run, mut row) = self.start();
+        let early = self.loader.inputs.early();
         self.for_each_match(|found| {
             let counts = if run.is_full() {
                 self.loader.fill(&mut row, found, early)?
@@ -113,7 +116,8 @@ impl<'a> Scan<'a> {
     fn referenced(&self, references: &[Vec<u8>]) -> Result<Rows, Error> {
         let Loader { index, inputs, deadline, .. } = self.loader;
         let width = self.aggregation.stages[0].width;
-        let (mut rows, mut row) = (Rows::default(), vec![Value::Missing; width]);
+        let mut rows = Rows::default();
+        let mut row = vec![Value::Missing; width];
         for (place, reference) in references.iter().enumerate() {
             deadline.spend(1 + inputs.fields.len())?;
             if let Some(found) = self.aggregation.resolve(index, reference)
@@ -132,7 +136,8 @@ impl<'a> Scan<'a> {
         let len = best.end + SPARE_ROWS + self.loader.index.len() / DOCUMENTS_PER_SPARE_ROW;
         let mut with_spares = Selection::first(len, best.keys.clone());
         loop {
-            let ((mut run, mut row), mut lacking) = (self.start(), best.end);
+            let (mut run, mut row) = self.start();
+            let mut lacking = best.end;
             let (top, total) = self.candidates(&with_spares)?;
             run.total = total;
             let mut candidates = top.into_sorted(&with_spares);
@@ -156,8 +161,11 @@ impl<'a> Scan<'a> {
 
     /// Returns the top rows, each with its [`Found`] appended as extra columns, and the total row count.
     fn candidates(&self, best: &Selection) -> Result<(Top, u64), Error> {
-        let (width, early) = (self.aggregation.stages[0].width, self.loader.inputs.early());
-        let (mut top, mut total, mut row) = (Top::default(), 0, vec![Value::Missing; width]);
+        let width = self.aggregation.stages[0].width;
+        let early = self.loader.inputs.early();
+        let mut top = Top::default();
+        let mut total = 0;
+        let mut row = vec![Value::Missing; width];
         self.for_each_match(|found| {
             if self.loader.fill(&mut row, found, early)? {
                 self.loader.deadline.spend(work(&row))?;

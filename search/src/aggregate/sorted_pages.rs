@@ -31,7 +31,9 @@ impl Aggregation {
         is_opening: bool,
         is_late: &dyn Fn() -> bool,
     ) -> Result<Table, Error> {
-        let (deadline, width, mut rows) = (&Deadline::new(is_late), self.stages[0].width, Rows::default());
+        let deadline = &Deadline::new(is_late);
+        let width = self.stages[0].width;
+        let mut rows = Rows::default();
         let applies = Vec::from_iter(self.stages.iter().flat_map(|stage| &stage.steps).filter_map(|step| {
             if let Step::Apply(expression, column) = step { Some((expression, *column)) } else { None }
         }));
@@ -39,7 +41,8 @@ impl Aggregation {
         // see the earlier value.
         let last_applies =
             BTreeMap::from_iter(applies.iter().enumerate().map(|(at, &(_, column))| (column, at)));
-        let (kept, mut next_place) = (needs::for_selection(&self.stages), 0);
+        let kept = needs::for_selection(&self.stages);
+        let mut next_place = 0;
         while let Some(mut row) = loaded.rows.pop(width + 1, deadline)? {
             let place = row.pop().and_then(|place| place.number()).ok_or(Error::DamagedRows)? as usize;
             let skipped = place.checked_sub(next_place).ok_or(Error::DamagedRows)?;

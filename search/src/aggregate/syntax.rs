@@ -56,7 +56,8 @@ impl<'a> Syntax<'a> {
         let mut cursor = Cursor(args);
         let mut syntax = Syntax { search: vec![cursor.value("the query")?], ..Syntax::default() };
         while let Some(option) = cursor.next() {
-            let (name, position) = (keyword(option), args.len() - cursor.0.len() - 1);
+            let name = keyword(option);
+            let position = args.len() - cursor.0.len() - 1;
             if let Some(clause) = parse_clause(&name, &mut cursor)? {
                 syntax.clauses.push(clause);
             } else if skip_search_option(&name, &mut cursor)? {
@@ -84,7 +85,8 @@ impl<'a> Syntax<'a> {
             ("_FUSED", _) => self.fused = Some(cursor.list("_FUSED")?),
             ("_SELECT", _) => self.round = Some((cursor.count("_SELECT")?, Round::Select)),
             ("_LOAD", _) => {
-                let (stages, references) = (cursor.count("_LOAD")?, cursor.list("_LOAD")?);
+                let stages = cursor.count("_LOAD")?;
+                let references = cursor.list("_LOAD")?;
                 self.round =
                     Some((stages, Round::Load(references.iter().map(|bytes| bytes.to_vec()).collect())));
             }
@@ -127,7 +129,8 @@ fn parse_clause<'a>(name: &str, cursor: &mut Cursor<'a>) -> Result<Option<Clause
         }
         "FILTER" => Clause::Filter(cursor.value("FILTER")?),
         "GROUPBY" => {
-            let (keys, mut reducers) = (cursor.list("GROUPBY")?, Vec::new());
+            let keys = cursor.list("GROUPBY")?;
+            let mut reducers = Vec::new();
             while cursor.flag("REDUCE") {
                 reducers.push(Reduce {
                     function: cursor.value("REDUCE")?,

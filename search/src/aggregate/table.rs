@@ -70,7 +70,8 @@ impl Table {
 
     /// Removes up to `count` rows, and returns the strings in their last column.
     pub fn take_keys(&mut self, count: usize, is_late: &dyn Fn() -> bool) -> Result<Vec<Vec<u8>>, Error> {
-        let (deadline, mut keys) = (&Deadline::new(is_late), Vec::new());
+        let deadline = &Deadline::new(is_late);
+        let mut keys = Vec::new();
         while keys.len() < count
             && let Some(mut row) = self.rows.pop(self.columns.len(), deadline)?
         {
@@ -86,7 +87,8 @@ impl Table {
 
     /// Appends the reply of FT.AGGREGATE.
     pub fn reply(self, out: &mut Vec<u8>, resp3: bool, is_late: &dyn Fn() -> bool) -> Result<(), Error> {
-        let (reply, total) = (&mut reply_to(out, resp3), self.total());
+        let reply = &mut reply_to(out, resp3);
+        let total = self.total();
         if !resp3 {
             reply.array(1 + self.len());
             reply.integer(total);
@@ -140,7 +142,8 @@ impl Table {
         let name_bytes: usize = names.iter().map(|name| name.len()).sum();
         while let Some(row) = self.rows.pop(self.columns.len(), deadline)? {
             deadline.spend(name_bytes / BYTES_PER_WORK)?;
-            let (mut pairs, mut others) = (Vec::new(), &[][..]);
+            let mut pairs = Vec::new();
+            let mut others = &[][..];
             for (column, value) in self.columns.iter().zip(&row) {
                 match (column, value) {
                     (Column::Pairs, Value::Map(all)) => others = all,

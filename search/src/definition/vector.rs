@@ -28,7 +28,9 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<(Kind, Option<Vamana>), E
         reduced_dimensions: None,
     };
     let mut cursor = Cursor(cursor.list("vector similarity number of parameters")?);
-    let (mut element, mut dimensions, mut metric) = (None, None, None);
+    let mut element = None;
+    let mut dimensions = None;
+    let mut metric = None;
     while let Some(parameter) = cursor.next() {
         match (keyword(parameter).as_str(), algorithm) {
             ("TYPE", _) => element = Some(cursor.one_of("TYPE", &Element::ALL, Element::name)?),

@@ -112,14 +112,18 @@ fn contains(call: &Call<'_>) -> Outcome {
 /// `substr(text, offset, count)`. A negative offset counts from the end. A negative count omits that many trailing
 /// bytes.
 fn substr(call: &Call<'_>) -> Outcome {
-    let (text, offset, count) = (call.text(0)?, call.integer(1)?, call.integer(2)?);
+    let text = call.text(0)?;
+    let offset = call.integer(1)?;
+    let count = call.integer(2)?;
     let place = |at: i64, text: &[u8]| usize::try_from(if at < 0 { at + text.len() as i64 } else { at }).ok();
     let rest = place(offset, text).and_then(|start| text.get(start..)).unwrap_or_default();
     Ok(Value::Text(rest[..place(count, rest).unwrap_or(0).min(rest.len())].to_vec()))
 }
 
 fn format(call: &Call<'_>) -> Outcome {
-    let (mut format, mut values, mut text) = (call.text(0)?.iter(), call.values[1..].iter(), Vec::new());
+    let mut format = call.text(0)?.iter();
+    let mut values = call.values[1..].iter();
+    let mut text = Vec::new();
     while let Some(&byte) = format.next() {
         if byte != b'%' {
             text.push(byte);
@@ -140,7 +144,8 @@ fn split(call: &Call<'_>) -> Outcome {
         bytes.iter().for_each(|&byte| set[usize::from(byte)] = true);
         move |byte: &u8| set[usize::from(*byte)]
     };
-    let (separates, is_stripped) = (set_of(call.text_or(1, b",")?), set_of(call.text_or(2, b" ")?));
+    let separates = set_of(call.text_or(1, b",")?);
+    let is_stripped = set_of(call.text_or(2, b" ")?);
     let is_kept = |byte: &u8| !is_stripped(byte);
     let mut pieces = call.text(0)?.split(separates).filter_map(|piece| {
         Some(Value::Text(piece[piece.iter().position(is_kept)?..=piece.iter().rposition(is_kept)?].to_vec()))

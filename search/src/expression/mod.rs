@@ -70,7 +70,8 @@ impl Expression {
 
     /// Returns the columns that the expression may read.
     pub fn columns(&self) -> Vec<usize> {
-        let (mut nodes, mut columns) = (vec![&self.0], Vec::new());
+        let mut nodes = vec![&self.0];
+        let mut columns = Vec::new();
         while let Some(node) = nodes.pop() {
             match node {
                 Node::Constant(_) => {}

@@ -93,7 +93,8 @@ impl<'a> Parser<'a, '_> {
             return Err(self.error_at(self.at, "the expression is nested too deeply"));
         }
         self.depth += 1;
-        let (first, mut chain) = (self.operand()?, Vec::new());
+        let first = self.operand()?;
+        let mut chain = Vec::new();
         loop {
             let rest = self.rest();
             let next = OPERATORS.iter().find(|(token, ..)| rest.starts_with(token.as_bytes()));
@@ -106,7 +107,8 @@ impl<'a> Parser<'a, '_> {
     }
 
     fn operand(&mut self) -> Result<Node, Error> {
-        let (first, start) = (self.rest().first().copied(), self.at);
+        let first = self.rest().first().copied();
+        let start = self.at;
         self.operands += 1;
         if self.operands > limits::CLAUSES {
             return Err(self.error_at(start, "the expression has too many operands"));
@@ -147,7 +149,8 @@ impl<'a> Parser<'a, '_> {
     }
 
     fn number(&mut self) -> Result<Node, Error> {
-        let (start, mut last) = (self.at, 0);
+        let start = self.at;
+        let mut last = 0;
         let text = self.take_while(|byte| {
             let is_in_exponent = b"eE".contains(&std::mem::replace(&mut last, byte));
             byte.is_ascii_alphanumeric() || byte == b'.' || is_in_exponent && b"+-".contains(&byte)
@@ -157,7 +160,8 @@ impl<'a> Parser<'a, '_> {
 
     /// Parses a named constant or a function call.
     fn word(&mut self) -> Result<Node, Error> {
-        let (start, name) = (self.at, self.take_while(is_name_byte).to_ascii_lowercase());
+        let start = self.at;
+        let name = self.take_while(is_name_byte).to_ascii_lowercase();
         if !self.token(b'(') {
             return match &name[..] {
                 b"inf" => Ok(Node::Constant(Value::Number(f64::INFINITY))),

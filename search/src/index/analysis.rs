@@ -117,7 +117,8 @@ impl Analyzer<'_> {
 
     /// Analyzes a TEXT or TAG value. Returns `None` if it exceeds a limit. Requires: `strings` is not empty.
     fn strings(&self, place: usize, strings: &[SharedBytes]) -> Option<Value> {
-        let (field, mut hasher) = (&self.index.definition.fields[place], self.index.hasher.build_hasher());
+        let field = &self.index.definition.fields[place];
+        let mut hasher = self.index.hasher.build_hasher();
         strings.iter().for_each(|text| (self.language, &**text).hash(&mut hasher));
         let mut summary = Summary { head: Head::new(hasher.finish(), &strings[0]), ..Summary::default() };
         if self.index.columns[place]
@@ -153,7 +154,8 @@ impl Analyzer<'_> {
 
     /// Returns the words with their positions, or `None` if there are too many.
     fn words(&self, field: &Field, strings: &[SharedBytes]) -> Option<Vec<(Vec<u8>, u32)>> {
-        let (stop_words, mut all) = (&self.index.definition.stop_words, Vec::new());
+        let stop_words = &self.index.definition.stop_words;
+        let mut all = Vec::new();
         for (gaps, text) in strings.iter().enumerate() {
             let empty = (text.is_empty() && field.indexes_empty).then(Vec::new);
             for word in words::split(text).filter(|word| !stop_words.contains(word)).chain(empty) {

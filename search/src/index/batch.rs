@@ -59,10 +59,12 @@ impl<'a> Batch<'a> {
         list: &List<'l>,
         mut visit: impl FnMut(usize, &mut Cursor<'l>),
     ) -> Result<(), Error> {
-        let (docs, mut cursor) = (self.docs, list.cursor());
+        let docs = self.docs;
+        let mut cursor = list.cursor();
         self.deadline.spend(list.len.min(docs.len()))?;
         if span(docs) <= docs.len() * TABLE_FACTOR && list.len <= self.density * SKIP_FACTOR {
-            let (table, first) = (self.table(), docs[0]);
+            let table = self.table();
+            let first = docs[0];
             cursor.seek(first);
             cursor.for_each_below(docs[docs.len() - 1] + 1, |doc, cursor| {
                 let (bits, end) = table[(doc - first) as usize / 32];
@@ -118,7 +120,8 @@ impl Context<'_> {
         lists: usize,
         mut visit: impl FnMut(&Batch<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
-        let (len, end) = ((lists * 16).clamp(BATCH_LEN, MAX_BATCH_LEN), self.index.records.slab.end());
+        let len = (lists * 16).clamp(BATCH_LEN, MAX_BATCH_LEN);
+        let end = self.index.records.slab.end();
         docs.try_chunks(len, |docs| visit(&Batch::new(docs, end, self.deadline)))
     }
 }

@@ -101,8 +101,8 @@ impl Index {
         visit: &mut dyn FnMut(&[u8], u64),
     ) -> Result<(), Error> {
         Fields::new(self, of, false)?.expand(pattern, deadline, |text, mut term| {
-            let (docs, mut count) =
-                (term.find(&self.records.all, false, Context { index: self, deadline })?, 0);
+            let docs = term.find(&self.records.all, false, Context { index: self, deadline })?;
+            let mut count = 0;
             for doc in docs.iter() {
                 deadline.spend(1)?;
                 count +=

@@ -11,7 +11,8 @@ impl Index {
     fn graphs(&self) -> impl Iterator<Item = (usize, u64, &Vectors)> {
         self.definition.fields.iter().enumerate().filter_map(|(at, field)| {
             let Kind::Vector { space, hnsw: Some(hnsw), .. } = &field.kind else { return None };
-            let (element, metric) = (space.element.name(), space.metric.name());
+            let element = space.element.name();
+            let metric = space.metric.name();
             let shape = format!("{at} {element} {metric} {} {} ", hnsw.m, hnsw.ef_construction);
             Some((
                 at,

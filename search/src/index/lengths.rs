@@ -39,7 +39,8 @@ impl Lengths {
         let code =
             Some((length / UNIT) as u16).filter(|&code| f64::from(code) * UNIT == length).unwrap_or(OTHER);
         self.others.set(doc, (code == OTHER).then_some(length));
-        let (page, at) = (doc as usize / PAGE_LEN, doc as usize % PAGE_LEN);
+        let page = doc as usize / PAGE_LEN;
+        let at = doc as usize % PAGE_LEN;
         self.pages.resize_with(self.pages.len().max(page + 1), Shared::default);
         let codes = self.pages[page].edit_list();
         codes.resize(codes.len().max(at + 1), 0);

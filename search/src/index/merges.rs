@@ -52,7 +52,8 @@ impl Merges {
 impl Index {
     /// Does all merges that are due.
     pub fn merge(&mut self) {
-        let (mut merges, mut budget) = (Merges::default(), usize::MAX);
+        let mut merges = Merges::default();
+        let mut budget = usize::MAX;
         while merges.begin(self, usize::MAX, usize::MAX)
             && let Some(complete) = merges.advance(&mut budget)
         {

@@ -53,14 +53,17 @@ impl Nearest<'_> {
 
     /// Returns the K nearest matching documents for these vectors. A document ranks by its nearest vector, then by age.
     fn among(&self, ids: &[VectorId]) -> Result<Vec<Neighbor>, Error> {
-        let (cx, mut all) = (self.search.cx, Vec::with_capacity(ids.len()));
+        let cx = self.search.cx;
+        let mut all = Vec::with_capacity(ids.len());
         self.vectors.measure(&self.knn.to.vector, ids, cx.deadline, |docs, distance| {
             docs.for_each(|doc| all.push(Neighbor { doc, distance }));
         })?;
         let age = |neighbor: &Neighbor| cx.index.records.slab[neighbor.doc].sequence;
         let compare =
             |a: &Neighbor, b: &Neighbor| a.distance.total_cmp(&b.distance).then_with(|| age(a).cmp(&age(b)));
-        let (mut found, mut seen, mut sorted) = (Vec::new(), RoaringBitmap::new(), 0);
+        let mut found = Vec::new();
+        let mut seen = RoaringBitmap::new();
+        let mut sorted = 0;
         for at in 0..all.len() {
             if found.len() == self.knn.k {
                 break;
@@ -80,7 +83,8 @@ impl Nearest<'_> {
 
     /// Searches the graph for `wanted` vectors. Returns `None` if the caller should use brute force instead.
     fn approximate(&self, wanted: usize) -> Result<Option<Vec<VectorId>>, Error> {
-        let (Nearest { knn, vectors, candidates, .. }, deadline) = (self, self.search.cx.deadline);
+        let Nearest { knn, vectors, candidates, .. } = self;
+        let deadline = self.search.cx.deadline;
         let Some((width, few)) = vectors.graph_plan(wanted, knn.ef_runtime).filter(|_| !knn.is_exact) else {
             return Ok(None);
         };
@@ -101,8 +105,8 @@ impl Nearest<'_> {
         if self.is_unfiltered() {
             return Ok(self.vectors.all());
         }
-        let (column, docs) =
-            (self.search.cx.index.column(self.knn.to.field)?, self.search.confirm(&self.candidates)?);
+        let column = self.search.cx.index.column(self.knn.to.field)?;
+        let docs = self.search.confirm(&self.candidates)?;
         let mut ids = Vec::from_iter(docs.iter().flat_map(|doc| column.vector_ids.of(doc)).copied());
         ids.sort_unstable();
         ids.dedup();

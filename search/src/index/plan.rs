@@ -184,7 +184,8 @@ impl<'a> Plan<'a> {
             .parts
             .iter()
             .filter_map(|part| if let Step::Term(term) = &part.step { Some(term) } else { None });
-        let (words, mut found) = (Vec::from_iter(words), cx.union());
+        let words = Vec::from_iter(words);
+        let mut found = cx.union();
         cx.for_each_batch(&candidates, self.lists, |batch| {
             let mut add = |place: usize| found.extend(std::iter::once(batch.docs[place]));
             let Step::Near(proximity) = self.step else { return find_phrase(&words, batch, add) };
@@ -213,7 +214,8 @@ impl<'a> Plan<'a> {
             words.dedup();
             of_parts.push(words.into_iter().peekable());
         }
-        let (mut positions, mut starts) = (vec![Vec::new(); self.parts.len()], Vec::new());
+        let mut positions = vec![Vec::new(); self.parts.len()];
+        let mut starts = Vec::new();
         for (place, &doc) in batch.docs.iter().enumerate() {
             starts.clear();
             starts.extend(cx.index.text_fields().scan(0_u32, |next, field| {

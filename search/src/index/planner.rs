@@ -71,7 +71,8 @@ impl<'a> Planner<'a, '_> {
 
     fn plan_leaf(&mut self, node: &Node) -> Result<Plan<'a>, Error> {
         self.cx.deadline.spend(LOOKUP_WORK)?;
-        let (index, is_scored) = (self.cx.index, self.is_scored);
+        let index = self.cx.index;
+        let is_scored = self.is_scored;
         let words_of = |fields| Fields::new(index, Dictionary::Words(fields), is_scored);
         Ok(Plan::leaf(match *node {
             Node::All => Step::All,
@@ -117,7 +118,8 @@ impl<'a> Planner<'a, '_> {
             return self.exact(fields, text);
         }
         // Without scoring, the lists of all expanded terms are combined into a single term.
-        let (mut parts, mut lists) = (Vec::new(), Vec::new());
+        let mut parts = Vec::new();
+        let mut lists = Vec::new();
         let before = self.expansions;
         fields.expand(Some(pattern), self.cx.deadline, |_, found| {
             // Skip terms that occur only in removed documents. Otherwise, the result would depend on when segments are
@@ -145,8 +147,8 @@ impl<'a> Planner<'a, '_> {
     }
 
     fn tags(&mut self, field: usize, patterns: &[Pattern]) -> Result<Plan<'a>, Error> {
-        let (fields, mut seen) =
-            (Fields::new(self.cx.index, Dictionary::Tags(field), false)?, BTreeSet::new());
+        let fields = Fields::new(self.cx.index, Dictionary::Tags(field), false)?;
+        let mut seen = BTreeSet::new();
         let distinct =
             patterns.iter().filter(|&pattern| !matches!(pattern, Pattern::Exact(tag) if !seen.insert(tag)));
         Ok(any_of(

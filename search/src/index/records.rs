@@ -45,7 +45,8 @@ fn before_key(slab: &Slab<Record>, key: &[u8], code: u32) -> impl Fn((u32, DocId
 }
 
 fn before_length(slab: &Slab<Record>, lengths: &Lengths, doc: DocId) -> impl Fn(DocId) -> bool {
-    let (length, sequence) = (lengths.get(doc), slab[doc].sequence);
+    let length = lengths.get(doc);
+    let sequence = slab[doc].sequence;
     move |other| {
         let other_length = lengths.get(other);
         other_length < length || other_length == length && slab[other].sequence < sequence
@@ -89,7 +90,8 @@ impl Records {
     }
 
     pub(super) fn insert(&mut self, doc: DocId, key: &[u8], sequence: u64, length: f64) {
-        let (code, record) = (code_of(key), Record { key: SmallBytes::new(key), sequence });
+        let code = code_of(key);
+        let record = Record { key: SmallBytes::new(key), sequence };
         self.heap_bytes += record.key.heap_bytes();
         self.slab.put(doc, record);
         self.lengths.set(doc, length);

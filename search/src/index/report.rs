@@ -36,7 +36,8 @@ impl<'a> Plan<'a> {
     }
 
     fn write_profile(&self, cx: Context<'_>, reply: &mut Reply<'_>) -> Result<(), Error> {
-        let ((kind, term, parts), (given, left)) = (self.label(cx), self.counts.unwrap_or_default());
+        let (kind, term, parts) = self.label(cx);
+        let (given, left) = self.counts.unwrap_or_default();
         cx.deadline.spend(1 + term.len())?;
         let figures = [
             ("Size", self.size.min(cx.index.len())),
@@ -96,12 +97,15 @@ impl Index {
 
 impl Search<'_> {
     pub(super) fn explain_score(&self, hit: &mut Hit) -> Result<(), Error> {
-        let (scorer, doc) = (&self.request.scorer, DocSet::from_iter(self.cx.index.records.find(&hit.key)));
+        let scorer = &self.request.scorer;
+        let doc = DocSet::from_iter(self.cx.index.records.find(&hit.key));
         let scores = &mut Scores::new(self.cx, scorer);
         self.cx.for_each_batch(&doc, self.plan.lists, |batch| {
             let figures = scores.figures(batch.docs[0], 1.0);
-            let (name, score, length, mean) =
-                (scorer.name(), figures.score, figures.length, scores.mean_length);
+            let name = scorer.name();
+            let score = figures.score;
+            let length = figures.length;
+            let mean = scores.mean_length;
             let line =
                 format!("Final {name}: document score {score:.2}, length {length}, average length {mean:.2}");
             hit.explanation.push(line.into());

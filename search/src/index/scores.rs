@@ -30,7 +30,8 @@ impl<'a> Scores<'a> {
 
     /// Returns the score of each document in the batch. Requires: the plan was run with `Detail::Scores`.
     pub(super) fn of(&mut self, plan: &Plan<'_>, batch: &Batch<'_>) -> Result<&[f64], Error> {
-        let (index, len) = (self.cx.index, batch.docs.len());
+        let index = self.cx.index;
+        let len = batch.docs.len();
         self.lengths.clear();
         self.lengths.extend(batch.docs.iter().map(|&doc| index.records.lengths.get(doc)));
         self.seen_at.resize(len, 0);
@@ -62,7 +63,8 @@ impl<'a> Scores<'a> {
     }
 
     pub(super) fn figures(&self, doc: DocId, spread: f64) -> Figures<'a> {
-        let (index, records) = (self.cx.index, &self.cx.index.records);
+        let index = self.cx.index;
+        let records = &self.cx.index.records;
         let frequencies = index.text_fields().filter_map(|field| {
             Some(field.weight * f64::from(field.column.summaries.get(doc)?.max_frequency))
         });
@@ -76,7 +78,8 @@ impl<'a> Scores<'a> {
     }
 
     fn add(&mut self, plan: &Plan<'_>, batch: &Batch<'_>) -> Result<(), Error> {
-        let (start, scorer) = (self.summands.len(), self.scorer);
+        let start = self.summands.len();
+        let scorer = self.scorer;
         match &plan.step {
             Step::Not | Step::Ranges(_) | Step::Docs(_) => {}
             Step::All => {
@@ -147,7 +150,8 @@ impl<'a> Scores<'a> {
 
     /// Merges the summands from `start` onward into one per document, using `both`.
     fn combine(&mut self, start: usize, both: impl Fn(f64, f64) -> f64) {
-        let (summands, mut kept) = (&mut self.summands[start..], 0);
+        let summands = &mut self.summands[start..];
+        let mut kept = 0;
         summands.iter().for_each(|&(place, _)| self.seen_at[place as usize] = u32::MAX);
         for at in 0..summands.len() {
             let (place, value) = summands[at];
@@ -173,7 +177,8 @@ fn add_frequencies(own: FieldList<'_>, batch: &Batch<'_>, out: &mut Vec<(u32, f6
 #[multiversion(targets("x86_64+avx2"))]
 fn score_bm25(all: &mut [(u32, f64)], idf: f64, lengths: &[f64], mean_length: f64) {
     const STEP: usize = 64;
-    let (mut values, mut own_lengths) = ([0.0; STEP], [0.0; STEP]);
+    let mut values = [0.0; STEP];
+    let mut own_lengths = [0.0; STEP];
     for summands in all.chunks_mut(STEP) {
         for ((&(place, frequency), value), length) in summands.iter().zip(&mut values).zip(&mut own_lengths) {
             (*value, *length) = (frequency, lengths[place as usize]);

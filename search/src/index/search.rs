@@ -97,7 +97,8 @@ impl<'a> Search<'a> {
     }
 
     fn best(&mut self, stored: Stored<'_>) -> Result<Hits, Error> {
-        let (index, len) = (self.cx.index, self.request.page_end());
+        let index = self.cx.index;
+        let len = self.request.page_end();
         let sort_range = self.sort_field().and_then(|field| {
             self.plan.required_ranges().iter().find_map(|ranges| ranges.hull_in(&index.columns[field]))
         });
@@ -132,7 +133,9 @@ impl<'a> Search<'a> {
         total: usize,
         sort_range: Option<RangeInclusive<f64>>,
     ) -> Option<DocSet> {
-        let (index, request, len) = (self.cx.index, self.request, self.request.page_end());
+        let index = self.cx.index;
+        let request = self.request;
+        let len = self.request.page_end();
         let first_of = |sorted: &mut dyn Iterator<Item = DocId>| {
             let early = sorted.take(total * RANK_COST).filter(|&doc| matches.contains(doc));
             Some(DocSet::from_iter(early.take(len))).filter(|first| first.len() == len)
@@ -167,7 +170,8 @@ impl<'a> Search<'a> {
                 if order == Order::Score { b.score().total_cmp(&a.score()) } else { Ordering::Equal };
             by_score.then_with(|| order.compare(&a.rank(), &b.rank()))
         });
-        let (mut min_score, mut max_score) = (0.0, 0.0);
+        let mut min_score = 0.0;
+        let mut max_score = 0.0;
         self.visit(docs, |found| {
             if found.score() >= min_score {
                 top.offer(found);

@@ -20,7 +20,8 @@ pub(super) struct Head {
 
 impl Head {
     pub(super) fn new(hash: u64, text: &[u8]) -> Head {
-        let (mut start, len) = ([0; START_BYTES], text.len().min(START_BYTES));
+        let mut start = [0; START_BYTES];
+        let len = text.len().min(START_BYTES);
         start[..len].copy_from_slice(&text[..len]);
         Head { hash, start, start_len: len as u8 }
     }

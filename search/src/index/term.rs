@@ -91,7 +91,8 @@ pub(super) fn find_phrase(
     for lists in first.lists.chunk_by(|a, b| a.field == b.field).filter(|lists| lists[0].is_asked) {
         // For each document: the number of words matched so far, and the range of `starts` that holds its candidate
         // positions.
-        let (mut rows, mut starts) = (vec![(0, 0..0); batch.docs.len()], Vec::new());
+        let mut rows = vec![(0, 0..0); batch.docs.len()];
+        let mut starts = Vec::new();
         for own in lists {
             batch.join(&own.list, |place, cursor| {
                 let from = starts.len();
@@ -123,7 +124,8 @@ pub(super) fn find_phrase(
 /// Moves each start for which `start + offset` is in `positions` to the front of the slice. Returns their count.
 #[inline]
 fn keep_continued(starts: &mut [u32], offset: u32, positions: impl Iterator<Item = u32>) -> usize {
-    let (mut at, mut kept) = (0, 0);
+    let mut at = 0;
+    let mut kept = 0;
     for position in positions {
         while starts.get(at).is_some_and(|start| start + offset < position) {
             at += 1;

@@ -31,7 +31,8 @@ pub(super) fn write_varint(out: &mut Vec<u8>, mut number: usize) {
 
 #[inline]
 pub(super) fn read_varint(bytes: &mut &[u8]) -> usize {
-    let (mut number, mut shift) = (0, 0);
+    let mut number = 0;
+    let mut shift = 0;
     while let Some(&byte) = bytes.split_off_first() {
         number |= usize::from(byte & 0x7f) << shift;
         if byte < 0x80 {
@@ -85,7 +86,8 @@ impl ListWriter {
     }
 
     fn close_block(&mut self) {
-        let (docs, out) = (&self.docs[self.docs.len() - self.frequencies.len()..], &mut self.blocks);
+        let docs = &self.docs[self.docs.len() - self.frequencies.len()..];
+        let out = &mut self.blocks;
         self.skips.extend((u64::from(docs[0]) << 32 | out.len() as u64).to_le_bytes());
         write_varint(out, docs[0] as usize);
         let at = out.len();
@@ -105,7 +107,8 @@ impl ListWriter {
         write_varint(out, len);
         if len > BLOCK_LEN {
             let (first, last) = (self.docs[0] / 64, self.docs[len - 1] / 64);
-            let (mut words, span) = (Vec::new(), (last - first) as usize + 1);
+            let mut words = Vec::new();
+            let span = (last - first) as usize + 1;
             if span * 64 <= len * BITMAP_BITS {
                 words.resize(span, 0);
                 self.docs.iter().for_each(|doc| set_bit(&mut words, doc - first * 64));
@@ -150,7 +153,8 @@ impl<'a> List<'a> {
         if self.len <= BLOCK_LEN {
             return Layout { blocks: bytes, ..Layout::default() };
         }
-        let (first_word, words) = (read_varint(&mut bytes), read_varint(&mut bytes));
+        let first_word = read_varint(&mut bytes);
+        let words = read_varint(&mut bytes);
         let (tables, blocks) = bytes.split_at(8 * (words + self.len.div_ceil(BLOCK_LEN)));
         let (bitmap, skips) = tables.as_chunks().0.split_at(words);
         Layout { first_word, bitmap, skips, blocks }
@@ -253,7 +257,8 @@ impl<'a> Cursor<'a> {
         let mut bytes = &self.blocks[offset as usize..];
         self.doc = read_varint(&mut bytes) as DocId;
         debug_assert!(self.skips.get(block).is_none_or(|skip| first_doc(skip) == self.doc));
-        let (mut widths, mut bytes) = (u16::from_le_bytes([bytes[0], bytes[1]]), &bytes[2..]);
+        let mut widths = u16::from_le_bytes([bytes[0], bytes[1]]);
+        let mut bytes = &bytes[2..];
         let mut take = |count: usize| {
             let width = (widths % (1 << WIDTH_BITS)) as u8;
             widths >>= WIDTH_BITS;
@@ -282,7 +287,10 @@ impl<'a> Cursor<'a> {
     pub(crate) fn for_each_below(&mut self, end: DocId, mut visit: impl FnMut(DocId, &mut Cursor<'a>)) {
         while self.doc < end {
             // Copy to locals, so that these stay in registers.
-            let (gaps, last, mut doc, mut at) = (self.gaps, self.block_len - 1, self.doc, self.at);
+            let gaps = self.gaps;
+            let last = self.block_len - 1;
+            let mut doc = self.doc;
+            let mut at = self.at;
             loop {
                 visit(doc, self);
                 if at == last {

@@ -30,7 +30,8 @@ fn bytes_of(parts: &[Part]) -> usize {
 
 impl Merge {
     pub(super) fn new(inputs: Vec<Part>) -> Merge {
-        let (bytes, terms) = (bytes_of(&inputs), inputs.iter().map(|part| part.segment.len()).sum());
+        let bytes = bytes_of(&inputs);
+        let terms = inputs.iter().map(|part| part.segment.len()).sum();
         Merge {
             memory: Transient::new(bytes + 2 * terms * size_of::<u32>()),
             numbers: inputs.iter().map(|part| Vec::with_capacity(part.segment.len())).collect(),
@@ -53,7 +54,8 @@ impl Merge {
         };
         let mut heads: BinaryHeap<_> =
             (0..inputs.len()).filter_map(|input| head(input, numbers[input].len())).collect();
-        let (mut equal, mut cursors) = (Vec::new(), Vec::new());
+        let mut equal = Vec::new();
+        let mut cursors = Vec::new();
         while *budget > 0
             && let Some(Reverse((start, term, first))) = heads.pop()
         {
@@ -61,7 +63,8 @@ impl Merge {
             while heads.peek().is_some_and(|Reverse(next)| (next.0, next.1) == (start, term)) {
                 equal.extend(heads.pop().map(|Reverse((.., input))| input));
             }
-            let (part, at) = (&inputs[first], numbers[first].len());
+            let part = &inputs[first];
+            let at = numbers[first].len();
             let number = if equal.len() == 1 && part.is_whole() {
                 writer.add_entry(part.segment.entry_bytes(at))
             } else {
@@ -100,7 +103,9 @@ impl Merge {
 /// Copies the live documents of all lists in their order.
 fn interleave(cursors: &mut [(List<'_>, Cursor<'_>)], out: &mut ListWriter) {
     loop {
-        let (mut first, mut lowest, mut second) = (0, END, END);
+        let mut first = 0;
+        let mut lowest = END;
+        let mut second = END;
         for (at, (_, cursor)) in cursors.iter().enumerate() {
             second = second.min(cursor.doc.max(lowest));
             if cursor.doc < lowest {

@@ -75,7 +75,8 @@ impl Inverted {
         debug_assert!(live_weight <= weight);
         let at = self.parts.partition_point(|part| part.segment.memory_bytes() < segment.memory_bytes());
         if live_weight > 0 {
-            let (segment, live) = (Shared::new(segment), Shared::new(live));
+            let segment = Shared::new(segment);
+            let live = Shared::new(live);
             self.parts.insert(at, Part { segment, live, weight, live_weight });
         }
     }
@@ -118,7 +119,8 @@ impl Inverted {
         };
         let small = self.parts.iter().take_while(|part| part.segment.memory_bytes() <= max_bytes);
         let mut free = small.filter(|part| !is_input(part));
-        let (mut sum, mut count) = (0, 0);
+        let mut sum = 0;
+        let mut count = 0;
         for (at, part) in free.clone().take(MERGE_PARTS).enumerate() {
             let bytes = part.segment.memory_bytes();
             sum += bytes;
@@ -136,7 +138,9 @@ impl Inverted {
     /// Replaces a merge's inputs with its output, preserving removals made during the merge. All document IDs are below
     /// `end`.
     pub(crate) fn install(&mut self, merged: Merged, end: usize) {
-        let (mut live, mut weight, mut live_weight) = (Union::new(end), 0, 0);
+        let mut live = Union::new(end);
+        let mut weight = 0;
+        let mut live_weight = 0;
         let mut count = 0;
         for input in &merged.inputs {
             weight += input.live_weight;

@@ -109,7 +109,8 @@ pub(crate) struct SegmentWriter {
 
 impl SegmentWriter {
     pub(crate) fn with_capacity(bytes: usize, terms: usize) -> SegmentWriter {
-        let (entries, offsets) = (Vec::with_capacity(bytes), Vec::with_capacity(terms));
+        let entries = Vec::with_capacity(bytes);
+        let offsets = Vec::with_capacity(terms);
         SegmentWriter {
             segment: Segment { entries, offsets, ..Segment::default() },
             list: ListWriter::default(),
@@ -126,7 +127,8 @@ impl SegmentWriter {
 
     /// Adds a term with the documents in `list`. Returns its number.
     pub(crate) fn add_term(&mut self, term: Term<'_>) -> u32 {
-        let (number, entries) = (self.add_entry(&[]), &mut self.segment.entries);
+        let number = self.add_entry(&[]);
+        let entries = &mut self.segment.entries;
         write_varint(entries, 2 * term.text.len() + usize::from(term.language > 0));
         entries.extend((term.language > 0).then_some(term.language));
         entries.extend_from_slice(term.text);

@@ -11,7 +11,9 @@ use protocol::number::parse_u64;
 impl Parser<'_> {
     /// Applies the attributes that follow a node, if there are any.
     pub(super) fn with_attributes(&mut self, node: Option<Node>) -> Parsed {
-        let (mut weight, mut is_phonetic, mut proximity) = (None, None, self.context.proximity);
+        let mut weight = None;
+        let mut is_phonetic = None;
+        let mut proximity = self.context.proximity;
         self.attributes(|parser, name, value| {
             match (keyword(name).as_str(), &node) {
                 ("WEIGHT", _) => weight = Some(amount("weight", value)?),

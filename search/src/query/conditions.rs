@@ -155,7 +155,8 @@ impl<'a> Parser<'a> {
 
     /// Reads an unquoted tag, and trims trailing whitespace.
     fn bare_tag(&mut self) -> Result<Vec<u8>, Error> {
-        let (mut tag, mut len) = (Vec::new(), 0);
+        let mut tag = Vec::new();
+        let mut len = 0;
         loop {
             let (byte, width) = match (self.input.escaped(), self.input.peek()) {
                 (Some(byte), _) => (byte, 2),

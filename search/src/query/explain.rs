@@ -133,11 +133,14 @@ impl Printer<'_> {
             Node::Sounds { sound, .. } => format!("<{}(expanded)", text(sound)),
             Node::Numbers { field, range } => {
                 let (min, max) = (*range.start(), *range.end());
-                let ((min, above), (max, below)) = (bound(min, min.next_down()), bound(max, max.next_up()));
+                let (min, above) = bound(min, min.next_down());
+                let (max, below) = bound(max, max.next_up());
                 format!("NUMERIC {{{min:.6} {above} @{} {below} {max:.6}}}", self.name(*field))
             }
             Node::Circle { field, center, meters } => {
-                let (name, longitude, latitude) = (self.name(*field), center.longitude, center.latitude);
+                let name = self.name(*field);
+                let longitude = center.longitude;
+                let latitude = center.latitude;
                 format!("GEO {name}:{{{longitude:.6},{latitude:.6} --> {meters:.6} m}}")
             }
             Node::Missing { field } => format!("ISMISSING{{{}}}", self.name(*field)),

@@ -97,7 +97,8 @@ impl<'a> Parser<'a> {
     }
 
     fn union(&mut self) -> Parsed {
-        let (mut alternatives, mut sequence) = (Vec::new(), Vec::new());
+        let mut alternatives = Vec::new();
+        let mut sequence = Vec::new();
         loop {
             sequence.extend(self.unary()?);
             if self.is_at_end_of_group() {

@@ -19,7 +19,8 @@ impl<'a> Parser<'a> {
         let named = self.name()?;
         let mut knn = Knn { to: self.similarity(&named)?, k, ef_runtime: None, is_exact: false };
         while !self.input.token("]") {
-            let (name, value) = (self.value()?, self.value()?);
+            let name = self.value()?;
+            let value = self.value()?;
             self.knn_option(&mut knn, name, value)?;
         }
         self.attributes(|parser, name, value| parser.knn_option(&mut knn, name, value))?;

@@ -203,7 +203,8 @@ impl Graph {
     ) -> Result<Option<Vec<Near>>, Error> {
         let mut visited = vec![0_u64; self.links.end().div_ceil(64)];
         let mut is_new = |node: u32| {
-            let (word, bit) = (&mut visited[node as usize / 64], 1 << (node % 64));
+            let word = &mut visited[node as usize / 64];
+            let bit = 1 << (node % 64);
             std::mem::replace(word, *word | bit) & bit == 0
         };
         let mut frontier = Frontier::new(beam);
@@ -269,7 +270,8 @@ impl Graph {
 
     /// Adds a link. If `from` is full, its neighbors are reselected, and may not include `to`.
     fn connect(&mut self, points: &Points, from: u32, to: u32, level: usize) {
-        let (targets, capacity) = (self.links.targets(from, level), self.links.capacity(level));
+        let targets = self.links.targets(from, level);
+        let capacity = self.links.capacity(level);
         if targets.len() < capacity {
             return self.links.link(from, to, level);
         }

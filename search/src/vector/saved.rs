@@ -64,12 +64,14 @@ fn take<const N: usize>(input: &mut &[u8]) -> Option<[u8; N]> {
 fn read<'a>(name: u64, parts: &'a [Vec<u8>], points: &Points) -> Option<HashMap<[u8; 4], SavedNode<'a>>> {
     let mut ids: HashMap<u64, u32> =
         points.slab.iter().map(|(id, point)| (hash(&point.vector.bytes), id)).collect();
-    let (head, mut nodes) = (head(name), HashMap::default());
+    let head = head(name);
+    let mut nodes = HashMap::default();
     for part in parts.iter().filter(|part| part.starts_with(&head)) {
         let (bytes, _) = part.split_last_chunk().filter(|(bytes, sum)| hash(bytes).to_le_bytes() == **sum)?;
         let input = &mut bytes.get(head.len()..)?;
         while !input.is_empty() {
-            let (number, id) = (take(input)?, ids.remove(&u64::from_le_bytes(take(input)?)));
+            let number = take(input)?;
+            let id = ids.remove(&u64::from_le_bytes(take(input)?));
             let [count] = take(input).filter(|&[count]| (1..=MAX_LEVEL + 1).contains(&count.into()))?;
             let levels = (0..count).map(|_| {
                 let len = usize::from(u16::from_le_bytes(take(input)?));

@@ -127,8 +127,8 @@ impl Vectors {
     /// the meantime.
     pub(crate) fn restore(&self, name: u64, parts: &[Vec<u8>]) -> Option<impl FnOnce(&mut Vectors) + use<>> {
         let (graph, hnsw) = self.graph.clone().filter(|_| !self.has_links())?;
-        let ((mut graph, mut linked), earlier) =
-            (saved::restore(name, parts, graph, &self.points)?, self.points.clone());
+        let (mut graph, mut linked) = saved::restore(name, parts, graph, &self.points)?;
+        let earlier = self.points.clone();
         Some(move |later: &mut Vectors| {
             if later.has_links() {
                 return;
@@ -191,7 +191,9 @@ impl Vectors {
         if self.graph.is_some() && !self.unlinked.remove(id) {
             self.orphans.insert(id);
         } else {
-            self.graph.iter_mut().for_each(|(graph, _)| graph.release(id));
+            if let Some((graph, _)) = &mut self.graph {
+            graph.release(id);
+            }
             self.free(id);
         }
     }

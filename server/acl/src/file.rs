@@ -96,13 +96,16 @@ impl Acl {
         let text = text_file::read(&config::path_of(name), Syntax::Users).map_err(|error| {
             format!("Error loading ACLs, opening file '{name}': {}", config::strerror(&error))
         })?;
-        let (mut roles, mut users, mut seen) = (Roles::new(), Vec::new(), BTreeSet::new());
+        let mut roles = Roles::new();
+        let mut users = Vec::new();
+        let mut seen = BTreeSet::new();
         let mut errors = String::new();
         for (line, number) in text.split(|&b| b == b'\n').zip(1u64..) {
             match read_line(line.trim_ascii(), settings.acl_all_channels()) {
                 Ok(None) => {}
                 Ok(Some((subject, name, _))) if !seen.insert((subject, name.clone())) => {
-                    let (keyword, name) = (subject.keyword(), String::from_utf8_lossy(&name));
+                    let keyword = subject.keyword();
+                    let name = String::from_utf8_lossy(&name);
                     errors += &format!("WARNING: Duplicate {keyword} '{name}' found on line {number}. ");
                 }
                 Ok(Some((Subject::Role, name, rules))) => drop(roles.insert(name, rules.into())),

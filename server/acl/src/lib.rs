@@ -189,7 +189,8 @@ impl Acl {
         let mut rules = BTreeMap::from([(DEFAULT.into(), initial_default(settings))]);
         rules.extend(users);
         let mut users = self.users.write();
-        let (mut old, mut kept) = (std::mem::take(&mut *users), Vec::new());
+        let mut old = std::mem::take(&mut *users);
+        let mut kept = Vec::new();
         for (name, rules) in rules {
             let user = match old.remove(&name) {
                 Some(user) => {

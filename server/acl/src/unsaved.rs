@@ -21,7 +21,8 @@ impl Acl {
         config: &Config,
         write: impl FnOnce(&Values, &[String]) -> io::Result<()>,
     ) -> io::Result<()> {
-        let (values, mut written) = (config.values(), self.snapshot());
+        let values = config.values();
+        let mut written = self.snapshot();
         write(&values, &self.conf_lines(config))?;
         config.note_saved(&values);
         if config.settings().aclfile.is_empty() {
@@ -37,7 +38,8 @@ impl Acl {
 
     /// Returns the names of the users and roles that were created, changed or deleted, and not saved.
     pub fn unsaved(&self) -> BTreeSet<Box<[u8]>> {
-        let (present, saved) = (self.snapshot(), self.saved.read());
+        let present = self.snapshot();
+        let saved = self.saved.read();
         let differs = |key: &&(Subject, Box<[u8]>)| match (present.get(*key), saved.get(*key)) {
             (Some(a), Some(b)) => {
                 !Arc::ptr_eq(a, b) && saved_words(key.0, &key.1, a) != saved_words(key.0, &key.1, b)

@@ -123,7 +123,9 @@ pub fn settle(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, in_transac
                 || decision.is_in_background());
         if is_deferred { deferred.push(decision) } else { execute(cluster, exclusive, decision) }
     }
-    deferred.into_iter().for_each(|decision| cluster.decisions.add(decision));
+    for decision in deferred {
+    cluster.decisions.add(decision);
+    }
 }
 
 fn execute_in_background(cluster: &Cluster, decision: Apply) {
@@ -235,7 +237,8 @@ fn tell_paused(_: ExclusiveProof<'_>, cluster: &Cluster) {
 
 /// Unblocks clients that wait for keys that this node does not serve any more, with a redirection.
 fn redirect_blocked(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess) {
-    let (routing, settings) = (cluster.routing(), cluster.config.settings_shared());
+    let routing = cluster.routing();
+    let settings = cluster.config.settings_shared();
     let stats = cluster.data.waiter_stats();
     let proof = ExclusiveProof::of(&exclusive);
     for (_, conn) in exclusive.threads().into_iter().flat_map(|state| state.iter_mut()) {

@@ -327,7 +327,9 @@ impl<'s> Bus<'s> {
         if !links.is_empty() {
             log::notice(&format!("Closing {} outdated cluster links: {reason}.", links.len()));
         }
-        links.into_iter().for_each(|link| self.end(link, Event::LinkAborted { link }));
+        for link in links {
+        self.end(link, Event::LinkAborted { link });
+        }
     }
 
     /// DEBUG DROP-CLUSTER-PACKET-FILTER: ignores messages of one type, or all.
@@ -382,7 +384,8 @@ impl<'s> Bus<'s> {
         self.accepted += 1;
         let link = LinkId::incoming(self.accepted);
         let ips = (NodeIp::from(peer.ip().to_canonical()), NodeIp::from(local.ip().to_canonical()));
-        let (security, failed) = (Security::of(self.cluster), self.failed_addresses.clone());
+        let security = Security::of(self.cluster);
+        let failed = self.failed_addresses.clone();
         self.start(link, Some(ips), async move {
             security.accept(socket, &failed).await.inspect_err(|error| log_failure("from", peer, error))
         });

@@ -54,7 +54,8 @@ impl ConfFile {
     pub(crate) fn open(dir: &Path, name: &str, is_read_only: bool) -> io::Result<(ConfFile, Vec<u8>)> {
         let path = dir.join(name);
         let has_existed = path.exists();
-        let (mut file, mut bytes) = (None, Vec::new());
+        let mut file = None;
+        let mut bytes = Vec::new();
         while !is_read_only && file.is_none() {
             // Another node may have replaced the file since it was opened. Then the lock is useless.
             file = Some(open_locked(&path, name)?).filter(|file| has_name(file, &path));
@@ -87,7 +88,8 @@ impl ConfFile {
         }
         let (temporary, locked) = self.prepare(draft, "tmp")?;
         temporary.file().sync_all().map_err(failed("Could not sync tmp cluster config file"))?;
-        let (mut held, fallback) = (self.held.lock(), synced_path(&self.path));
+        let mut held = self.held.lock();
+        let fallback = synced_path(&self.path);
         let is_newest = held.serial <= draft.serial;
         let renamed = temporary.rename(if is_newest { &self.path } else { &fallback });
         renamed.map_err(failed("Could not rename tmp cluster config file"))?;

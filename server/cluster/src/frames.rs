@@ -59,7 +59,9 @@ async fn receive_all(
     let mut reader = BufReader::with_capacity(if cipher.is_some() { BUFFER_BYTES } else { 1 }, reader);
     let mut deframer = Deframer::new(FRAME_BYTES_MAX);
     deframer.push(first);
-    let (window, mut pieces, mut _large_buffer) = (ReceiveWindow::default(), 0, None);
+    let window = ReceiveWindow::default();
+    let mut pieces = 0;
+    let mut _large_buffer = None;
     loop {
         match cipher {
             Some(cipher) => deframer.push(open(cipher, &mut pieces, &mut reader, &mut Vec::new()).await?),
@@ -95,7 +97,9 @@ async fn send_all(
     let mut pieces = 0;
     while let Some(first) = to_send.recv().await {
         // Batch all queued messages, to save system calls.
-        let (mut next, mut batch, mut batched_bytes) = (Some(first), Vec::new(), 0);
+        let mut next = Some(first);
+        let mut batch = Vec::new();
+        let mut batched_bytes = 0;
         while let Some(queued) = next {
             for mut part in queued.message.parts() {
                 while let Some((fitting, rest)) = part.split_at_checked(WRITE_BYTES - batch.len()) {

@@ -141,7 +141,8 @@ impl Cluster {
             Machine::restore(&mut cx, bus_config(settings, bus_port), &conf)
         };
         let (to_bus, bus_end) = tokio_mpsc::unbounded_channel();
-        let (routing, has_transfers) = (machine.routing(), machine.transfers().count() > 0);
+        let routing = machine.routing();
+        let has_transfers = machine.transfers().count() > 0;
         let core =
             Core { machine, rng, saves: Saves::default(), compactor: Compactor::default(), rule: None };
         let cluster = Cluster {
@@ -235,7 +236,8 @@ impl Cluster {
     fn call<R>(&self, core: &mut Core, f: impl FnOnce(&mut Machine, &mut BusCx<'_>) -> R) -> R {
         let Core { machine, rng, .. } = core;
         let mut actions = Vec::new();
-        let (now_ms, steady_ms) = (clock::stable_wall_ms(), clock::steady_ms());
+        let now_ms = clock::stable_wall_ms();
+        let steady_ms = clock::steady_ms();
         let result = f(machine, &mut BusCx { now_ms, steady_ms, rng, out: &mut actions });
         self.data.holds().defer(HoldOwner::Lease, machine.writes_until_ms());
         self.has_transfers.store(machine.transfers().next().is_some(), Ordering::Relaxed);

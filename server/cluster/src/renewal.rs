@@ -111,7 +111,8 @@ pub(crate) struct Renewal {
 
 impl Renewal {
     pub(crate) fn new(settings: &Settings) -> Renewal {
-        let (policy, auth) = (Policy::new(settings), settings.cluster_auth);
+        let policy = Policy::new(settings);
+        let auth = settings.cluster_auth;
         Renewal { policy, auth, grace_until_ms: i64::MIN, links: HashMap::new(), is_settled: true }
     }
 

@@ -101,7 +101,8 @@ pub(crate) struct Security {
 
 impl Security {
     pub(crate) fn of(cluster: &Cluster) -> Security {
-        let (own_id, identities) = (cluster.view(|machine| machine.my_id()), cluster.identities.clone());
+        let own_id = cluster.view(|machine| machine.my_id());
+        let identities = cluster.identities.clone();
         let settings = cluster.config.settings_shared();
         let context = cluster.tls.context().filter(|_| settings.tls.cluster);
         let tls = context.map(|context| (context.bus_client.clone(), context.bus_server.clone()));
@@ -167,7 +168,8 @@ impl Security {
         mut config: Arc<ServerConfig>,
         failed: &FailedAddresses,
     ) -> LinkResult {
-        let (ends, ip) = (stream.ends, stream.ends.peer.ip());
+        let ends = stream.ends;
+        let ip = ends.peer.ip();
         let begun =
             LazyConfigAcceptor::new(Acceptor::default(), stream).await.map_err(transport::explained)?;
         let [_, without_fallback] = BUS_PROTOCOLS;

@@ -147,11 +147,13 @@ fn figure(stat: &str, name: &str) -> Option<u64> {
 fn folders(group: &str, mounts: &str, fits: impl Fn(&str, &str) -> bool) -> Option<Vec<PathBuf>> {
     mounts.lines().rev().find_map(|line| {
         let (place, system) = line.split_once(" - ")?;
-        let (mut place, mut system) = (place.split(' ').skip(3).map(unescape), system.split(' '));
+        let mut place = place.split(' ').skip(3).map(unescape);
+        let mut system = system.split(' ');
         if !fits(system.next()?, system.nth(1)?) {
             return None;
         }
-        let (root, mount_point) = (place.next()?, PathBuf::from(place.next()?));
+        let root = place.next()?;
+        let mount_point = PathBuf::from(place.next()?);
         let below = Path::new(group).strip_prefix(root).ok()?;
         // A group outside of the namespace of the process begins with `..`.
         let is_visible = below.components().all(|part| matches!(part, Component::Normal(_)));

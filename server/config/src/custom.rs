@@ -22,7 +22,8 @@ fn is_blank(words: &[String]) -> bool {
 /// Pairs of seconds and changes. In a file, each line adds its pairs to those of earlier lines, and `""`
 /// removes all.
 pub(crate) fn save(words: &[String], _old: &str) -> Parsed {
-    let (is_blank, words) = (is_blank(words), split(words));
+    let is_blank = is_blank(words);
+    let words = split(words);
     let number = |word: &str| parse_i64(word.as_bytes());
     let is_point =
         |pair: &[&str]| pair.len() == 2 && number(pair[0]) >= Some(1) && number(pair[1]) >= Some(0);

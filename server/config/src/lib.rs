@@ -157,7 +157,8 @@ impl Values {
     /// and their defaults.
     pub fn ignored(&self, old: &Values) -> Vec<&'static str> {
         let is_ignored = |&row: &usize| {
-            let (param, value) = (&PARAMS[row], &self.rows[row]);
+            let param = &PARAMS[row];
+            let value = &self.rows[row];
             let is_default = Identity::VALUES.iter().any(|&identity| *value == param.default_of(identity));
             params::FIELDS[row].is_empty() && !param.flags.harmless && !is_default && *value != old.rows[row]
         };
@@ -230,7 +231,8 @@ pub struct Config {
 impl Config {
     pub fn new(values: Values, file: Option<PathBuf>) -> Config {
         let settings = ArcSwap::from_pointee(Settings::from_values(&values));
-        let (saved, values) = (Mutex::new(values.rows.clone()), Mutex::new(values));
+        let saved = Mutex::new(values.rows.clone());
+        let values = Mutex::new(values);
         Config {
             settings,
             values,
@@ -254,9 +256,12 @@ impl Config {
     pub fn unsaved(&self) -> Vec<&'static str> {
         // `dir` and `replicaof` can change without CONFIG SET, and `requirepass` belongs to the `default` user.
         const IGNORED: [&str; 3] = ["dir", "replicaof", "requirepass"];
-        let (values, saved) = (self.values.lock(), self.saved.lock());
+        let values = self.values.lock();
+        let saved = self.saved.lock();
         let differs = |&row: &usize| {
-            let (param, present, saved) = (&PARAMS[row], &values.rows[row], &saved[row]);
+            let param = &PARAMS[row];
+            let present = &values.rows[row];
+            let saved = &saved[row];
             present != saved && present.to_saved_text(param) != saved.to_saved_text(param)
         };
         let names = (0..PARAMS.len()).filter(differs).map(|row| PARAMS[row].name);

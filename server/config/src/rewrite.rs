@@ -103,7 +103,8 @@ fn overrides_include(row: usize, values: &Values) -> bool {
 
 /// Returns the lines for a parameter. Save points and buffer limits can have several.
 fn lines_of(row: usize, values: &Values) -> Vec<String> {
-    let (param, overrides) = (&PARAMS[row], overrides_include(row, values));
+    let param = &PARAMS[row];
+    let overrides = overrides_include(row, values);
     let text = values.get(row).to_saved_text(param);
     let words: Vec<String> = text.split(' ').map(|word| quoted(word, false)).collect();
     let lines = |words_per_line: usize| {

@@ -95,7 +95,8 @@ fn split_further<'a>(text: &'a [u8], syntax: Syntax, has_line_feeds: bool, lines
     const LINE_ENDS: [&str; 4] = ["\r", "\u{85}", "\u{2028}", "\u{2029}"];
     let line_ends = &LINE_ENDS[..if has_line_feeds { 1 } else { LINE_ENDS.len() }];
     let returns = text.iter().rev().take_while(|&&byte| byte == b'\r').count();
-    let (mut rest, mut at) = (without_marks(&text[..text.len() - returns]), 0);
+    let mut rest = without_marks(&text[..text.len() - returns]);
+    let mut at = 0;
     while at < rest.len() {
         let (line, after) = rest.split_at(at);
         let next = line_ends.iter().find_map(|end| after.strip_prefix(end.as_bytes())).map(without_marks);

@@ -207,7 +207,8 @@ impl Identity {
 
 impl Choice for Policy {
     const NAMES: &[&str] = &{
-        let (mut names, mut at) = ([""; Policy::ALL.len()], 0);
+        let mut names = [""; Policy::ALL.len()];
+        let mut at = 0;
         while at < names.len() {
             names[at] = Policy::ALL[at].name();
             at += 1;

@@ -260,7 +260,9 @@ impl Aof {
         let (_idle, mut core) = self.lock_idle();
         core.as_mut().map_or(Ok(()), |core| core.drain(self))?;
         self.data.log().restart_at(proof, offset);
-        core.iter_mut().for_each(|core| core.went_back(self));
+        if let Some(core) = core.as_mut() {
+        core.went_back(self);
+        }
         Ok(())
     }
 

@@ -90,7 +90,8 @@ pub fn warn_if_ambiguous(key: &[u8], value: &ValueRef<'_>, backlens: Backlens) {
     if backlens == Backlens::Short || !depends_on_reader(value) {
         return;
     }
-    let (mut warned_at_ms, now_ms) = (WARNED_AT_MS.lock(), clock::steady_ms());
+    let mut warned_at_ms = WARNED_AT_MS.lock();
+    let now_ms = clock::steady_ms();
     if warned_at_ms.is_none_or(|at_ms| now_ms - at_ms > INTERVAL_MS) {
         *warned_at_ms = Some(now_ms);
         log::warning(&format!(

@@ -225,7 +225,8 @@ fn is_same_file(one: &Path, other: &Path) -> bool {
 /// Hard-links the files into `to`, or copies them if the file system does not support hard links.
 fn link_all(names: &[PathBuf], from: &Path, to: &Path) -> io::Result<()> {
     for name in names {
-        let (source, target) = (fs::canonicalize(from.join(name))?, to.join(name));
+        let source = fs::canonicalize(from.join(name))?;
+        let target = to.join(name);
         let folder = target.parent().unwrap_or(to);
         fs::create_dir_all(folder)?;
         fs::hard_link(&source, &target)

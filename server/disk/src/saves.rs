@@ -157,7 +157,8 @@ pub fn has_data(path: &str) -> bool {
 /// Returns the replication ID and the offset in the header of an RDB file.
 fn point_in(path: &str) -> Option<Term> {
     let mut reader = Reader::new(File::open(path).ok()?, ReadOptions::default());
-    let (mut replid, mut offset) = (None, None);
+    let mut replid = None;
+    let mut offset = None;
     while replid.is_none() || offset.is_none() {
         let Event::Aux { name, value } = reader.next().ok()? else { return None };
         match &name[..] {

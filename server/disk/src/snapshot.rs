@@ -131,7 +131,8 @@ impl Snapshots {
     /// Remeasures the memory that running snapshots retain for large values. Returns the usage that counted toward
     /// `maxmemory` when the call began. A later reading would include data that commands copied in the meantime.
     pub fn measure(&self) -> u64 {
-        let (guessed_bytes, running) = (UNMEASURED.bytes(), self.running.lock().clone());
+        let guessed_bytes = UNMEASURED.bytes();
+        let running = self.running.lock().clone();
         let counted_bytes = os::memory::used_bytes().saturating_sub(self.data.work_bytes());
         let added_bytes =
             running.iter().map(|(_, collector)| collector.measure(self.data.keyspace())).sum::<i64>();
@@ -153,7 +154,9 @@ impl Snapshots {
         ));
         // Close the collector first. Otherwise the snapshot could succeed without the keys that were not yet visited.
         collector.close();
-        id.into_iter().for_each(|id| self.data.keyspace().end_snapshot(id));
+        if let Some(id) = id {
+        self.data.keyspace().end_snapshot(id);
+        }
     }
 
     fn note_ended(&self, collector: &Arc<Collector>) {
@@ -324,7 +327,8 @@ impl Snapshots {
         match *walk {
             Walk::None => return writer.finish(),
             Walk::BesideCommands { id, is_wanted } => {
-                let (mut throttle, mut result) = (Throttle::new(self.gate.threads()), Ok(()));
+                let mut throttle = Throttle::new(self.gate.threads());
+                let mut result = Ok(());
                 // Saves the slots that commands have not saved. After each one, the closure writes the queue.
                 keyspace.walk_snapshot(id, || {
                     result = write_queue(is_wanted, &mut || _ = throttle.pause_if_due());

@@ -37,13 +37,17 @@ impl Question for Aggregation {
         scope: Option<&Scope<'_>>,
         access: Access,
     ) -> Result<Rows> {
-        let (live, written, lacks_keys) = (&query.index, query.index.journal().follow(), Cell::new(false));
+        let live = &query.index;
+        let written = query.index.journal().follow();
+        let lacks_keys = Cell::new(false);
         let read_key = |key: &[u8], read: &mut dyn FnMut(Source<'_>, bool)| {
             let has_changed = || written.may_contain(key) || access.has_skipped(live, key);
             if searches.read_key(query, key, access, |source| read(source, has_changed()))?.is_none() {
                 lacks_keys.set(true);
                 // The key may have migrated, so let the target, which is queried later, count it.
-                scope.iter().for_each(|scope| _ = scope.counted.borrow_mut().remove(key));
+                if let Some(scope) = scope {
+                scope.counted.borrow_mut().remove(key);
+                }
             }
             Ok(())
         };

@@ -26,7 +26,8 @@ impl Claim {
         };
         let slots: SlotSet = Slot::all().filter(is_served).collect();
         let owners: Vec<u16> = Slot::all().filter_map(|slot| routing.owner_index(slot)).collect();
-        let (assigned, owners) = (owners.len(), BTreeSet::from_iter(owners));
+        let assigned = owners.len();
+        let owners = BTreeSet::from_iter(owners);
         Claim { ranges: slots.ranges(), slots, owners, assigned, routing }
     }
 

@@ -177,7 +177,8 @@ impl Searches {
         count: Option<usize>,
         place: Place,
     ) -> Result<(Table, u64)> {
-        let (count, is_late) = (count.unwrap_or(cursor.count), &|| query.deadline.has_passed());
+        let count = count.unwrap_or(cursor.count);
+        let is_late = &|| query.deadline.has_passed();
         let mut page = cursor.rows.start_page();
         loop {
             cursor.rows.fill(&mut page, count, is_late)?;
@@ -200,7 +201,8 @@ impl Searches {
 
     /// Stores the cursor and returns its ID. Limits are checked only if the cursor is new or has grown.
     pub fn keep_cursor(&self, mut cursor: Cursor) -> Result<u64> {
-        let (settings, old_bytes) = (self.config.settings_shared(), cursor.memory.bytes());
+        let settings = self.config.settings_shared();
+        let old_bytes = cursor.memory.bytes();
         cursor.shrink();
         cursor.used_ms = clock::steady_ms();
         cursor.max_idle_ms = cursor.max_idle_ms.min(settings.search_cursor_max_idle_ms);
@@ -214,8 +216,8 @@ impl Searches {
             }
         }
         if cursor.memory.bytes() > old_bytes {
-            let (all, bytes) =
-                (cursors.values().chain([&cursor]), |cursor: &Cursor| cursor.memory.bytes() as u64);
+            let all = cursors.values().chain([&cursor]);
+            let bytes = |cursor: &Cursor| cursor.memory.bytes() as u64;
             let own_bytes: u64 =
                 all.clone().filter(|other| other.user.name == cursor.user.name).map(bytes).sum();
             if all.map(bytes).sum::<u64>() > MemoryLimit::new(&settings, 0).all_bytes
@@ -249,8 +251,10 @@ impl Searches {
 
     /// Removes the cursors that were idle for too long or whose index is gone, and returns their number.
     pub fn expire_cursors(&self) -> usize {
-        let (mut cursors, indexes) = (self.cursors.lock(), self.data.indexes().current());
-        let (before, now_ms) = (cursors.len(), clock::steady_ms());
+        let mut cursors = self.cursors.lock();
+        let indexes = self.data.indexes().current();
+        let before = cursors.len();
+        let now_ms = clock::steady_ms();
         cursors.retain(|_, cursor| !cursor.has_expired(now_ms) && indexes.get(&cursor.index).is_some());
         before - cursors.len()
     }

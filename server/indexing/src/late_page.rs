@@ -29,14 +29,15 @@ impl Searches {
         if !query.request.wants_content() || !query.request.is_late_page() {
             return gather(query);
         }
-        let (for_keys, mut repetitions) =
-            (query.with(&[b"NOCONTENT"], query.patterns.clone())?, 0..REPETITIONS);
+        let for_keys = query.with(&[b"NOCONTENT"], query.patterns.clone())?;
+        let mut repetitions = 0..REPETITIONS;
         loop {
             let page = gather(&for_keys)?;
             if page.hits.is_empty() {
                 return Ok(page);
             }
-            let (keys, len) = (page.hits.iter().map(Hit::key), page.hits.len().to_string());
+            let keys = page.hits.iter().map(Hit::key);
+            let len = page.hits.len().to_string();
             let limit: &[&[u8]] = &[b"LIMIT", b"0", len.as_bytes()];
             let in_keys = Vec::from_iter(
                 limit.iter().copied().chain([&b"INKEYS"[..], len.as_bytes()]).chain(keys.clone()),

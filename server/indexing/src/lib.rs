@@ -157,7 +157,9 @@ impl Searches {
     fn run_indexer(&self) {
         os::memory::use_own_counter();
         self.data.indexes().become_indexer();
-        let (mut names, mut was_busy, mut last_tick) = (BTreeSet::new(), false, clock::monotonic());
+        let mut names = BTreeSet::new();
+        let mut was_busy = false;
+        let mut last_tick = clock::monotonic();
         loop {
             names.extend(self.data.indexes().take_woken());
             if self.data.restore_graphs() || clock::monotonic() >= last_tick + INDEXER_TICK {
@@ -190,13 +192,17 @@ impl Searches {
     /// Returns a request that blocks a writer while another thread [catches up the lagging
     /// indexes](Dataset::help_indexes).
     pub fn await_indexes(self: &Arc<Self>, lagging: Vec<Weak<LiveIndex>>, session: &Session) -> Request {
-        let (searches, client, thread, ticket) =
-            (self.clone(), session.id(), session.thread(), session.ticket());
+        let searches = self.clone();
+        let client = session.id();
+        let thread = session.thread();
+        let ticket = session.ticket();
         Request::AwaitIndexes(Box::new(move |reply| {
-            let (data, mailboxes) = (searches.data.clone(), searches.mailboxes.clone());
+            let data = searches.data.clone();
+            let mailboxes = searches.mailboxes.clone();
             let resume =
                 move || mailboxes.post(thread, Mail::Unblock { client, reply, write_offset: None, ticket });
-            let (lane, at_once) = (lagging.first().map_or(0, |index| index.as_ptr().addr()), resume.clone());
+            let lane = lagging.first().map_or(0, |index| index.as_ptr().addr());
+            let at_once = resume.clone();
             let started = searches.helping.run(lane, move || {
                 data.help_indexes(&lagging);
                 resume();
@@ -216,7 +222,9 @@ impl Searches {
         session: &Session,
         job: impl FnOnce(&Searches, &mut Vec<u8>) -> Result<()> + Send + 'static,
     ) -> Result<()> {
-        let (searches, client, thread) = (self.clone(), session.id(), session.thread());
+        let searches = self.clone();
+        let client = session.id();
+        let thread = session.thread();
         let pool = if reach == Reach::ThisNode { &self.searching } else { &self.gathering };
         // A job without an index changes the catalog or deletes keys, and a later WAIT must cover that.
         let writes = index.is_none();
@@ -226,7 +234,8 @@ impl Searches {
             .filter(|usage| usage.limits_cpu())
             .map_or(0, |usage| Arc::as_ptr(usage).addr());
         pool.run(index.map_or(0, |index| std::ptr::from_ref(index).addr() ^ user), move || {
-            let (data, mut reply) = (&searches.data, Vec::new());
+            let data = &searches.data;
+            let mut reply = Vec::new();
             let ticket = match job(&searches, &mut reply) {
                 Ok(()) => Ticket { confirms_write: writes, ..data.commits().ticket_for_all(data.log()) },
                 Err(error) => {

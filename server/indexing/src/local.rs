@@ -220,7 +220,8 @@ impl Searches {
         access: Access,
         is_late: &dyn Fn() -> bool,
     ) -> std::result::Result<Vec<bool>, search::Error> {
-        let (definition, now_ms) = (&query.index.definition, data_clock::now_ms());
+        let definition = &query.index.definition;
+        let now_ms = data_clock::now_ms();
         let mut matches = Vec::with_capacity(hits.len());
         while matches.len() < hits.len() {
             let mut changed = Vec::new();

@@ -13,7 +13,8 @@ pub(crate) fn of_key(key: &[u8]) -> Box<[u8]> {
 
 /// Returns the key that a literal pattern matches. This is the inverse of [`of_key`].
 fn only_key(pattern: &[u8]) -> Option<Vec<u8>> {
-    let (mut key, mut bytes) = (Vec::new(), pattern.iter().copied());
+    let mut key = Vec::new();
+    let mut bytes = pattern.iter().copied();
     while let Some(byte) = bytes.next() {
         key.push(match byte {
             b'\\' => bytes.next()?,

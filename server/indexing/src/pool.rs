@@ -74,7 +74,8 @@ impl Pool {
 impl Shared {
     /// Admits as many jobs of a lane as may run.
     fn admit(&self, state: &mut State, id: usize) {
-        let (lane, now_ms) = (state.lanes.entry(id).or_default(), clock::steady_ms());
+        let lane = state.lanes.entry(id).or_default();
+        let now_ms = clock::steady_ms();
         let slow = lane.admitted_ms.partition_point(|&at_ms| now_ms - at_ms >= SLOW_MS);
         while lane.admitted_ms.len() < *self.quick_jobs + slow.min(SLOW_JOBS)
             && let Some(job) = lane.waiting.pop_front()

@@ -28,7 +28,8 @@ impl Question for Profile {
 
     fn parse(definition: &Definition, args: Args<'_>) -> std::result::Result<Profile, search::Error> {
         let [resp, name, args @ ..] = args else { return Err(search::Error::MissingArgument("PROFILE")) };
-        let (resp, start) = (if resp == b"3" { Resp::V3 } else { Resp::V2 }, clock::monotonic());
+        let resp = if resp == b"3" { Resp::V3 } else { Resp::V2 };
+        let start = clock::monotonic();
         let request = if *name == Aggregation::NAME.as_bytes() {
             Aggregation::parse(definition, args)?.request().clone()
         } else {
@@ -44,7 +45,9 @@ impl Question for Profile {
         access: Access,
     ) -> Result<Vec<u8>> {
         let Profile { ref request, resp, parsing } = query.request;
-        let (mut steps, mut times, mut out) = (Vec::new(), Vec::new(), Vec::new());
+        let mut steps = Vec::new();
+        let mut times = Vec::new();
+        let mut out = Vec::new();
         let matches = searches.read_index(query, scope, access, |index, is_visible, is_late| {
             let start = clock::monotonic();
             let end_phase = &mut || times.push(clock::monotonic() - start);
@@ -91,7 +94,9 @@ impl Searches {
         let start = clock::monotonic();
         out.extend(if resp == Resp::V3 { "%2\r\n+Results\r\n" } else { "*2\r\n" }.bytes());
         command(out)?;
-        let (time, version, mut shards) = (clock::monotonic() - start, resp.number().to_string(), Vec::new());
+        let time = clock::monotonic() - start;
+        let version = resp.number().to_string();
+        let mut shards = Vec::new();
         for args in questions {
             let args = [version.as_bytes(), Q::NAME.as_bytes()].into_iter().chain(args.as_argv().iter());
             shards.extend(self.ask(&query.other::<Profile>(args.collect())?, place)?);

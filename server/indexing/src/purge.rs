@@ -135,8 +135,8 @@ impl Searches {
     /// Deletes an index's keys on all shards, then drops the index. After an error, the index remains, so that the
     /// command can be retried.
     pub fn purge_and_drop(&self, index: &LiveIndex, why: RemovalReason) -> Result<()> {
-        let (name, deadline) =
-            (index.definition.name(), Deadline::after(self.config.settings_shared().search_timeout_ms));
+        let name = index.definition.name();
+        let deadline = Deadline::after(self.config.settings_shared().search_timeout_ms);
         if !self.has_other_masters() {
             self.purge_here(index, why)?;
             return self.write_for(index, || {
@@ -151,7 +151,8 @@ impl Searches {
         }
         let owners = self.owners_by_slot();
         self.purge_here(index, why)?;
-        let (command, deadline) = (peers::command(&[b"FT._PURGE", name]), Deadline::after(PATIENCE_MS));
+        let command = peers::command(&[b"FT._PURGE", name]);
+        let deadline = Deadline::after(PATIENCE_MS);
         let calls: Vec<_> =
             self.other_owners().iter().map(|node| self.send(node, &command, &deadline)).collect();
         calls.into_iter().map(|call| call.reply(|_| Some(()))).fold(Ok(()), Result::and)?;
@@ -174,7 +175,8 @@ impl Searches {
 
     /// Drops a TEMPORARY index if it is idle on all shards. Only the node that owns the index name's slot does this.
     fn drop_if_idle_everywhere(&self, index: &LiveIndex) -> Result<()> {
-        let (name, routing) = (index.definition.name(), self.routing());
+        let name = index.definition.name();
+        let routing = self.routing();
         if routing.as_ref().is_some_and(|routing| {
             !routing.state_ok || routing.owner_index(Slot::of(name)) != Some(routing.me)
         }) {

@@ -82,7 +82,8 @@ impl<Q> Query<Q> {
     /// Like [`Query::other`], with another definition of the index.
     pub(crate) fn other_in<O: Question>(&self, index: Arc<LiveIndex>, args: ArgVec) -> Result<Query<O>> {
         let request = O::parse(&index.definition, &args.as_argv().iter().collect::<Vec<_>>())?;
-        let (patterns, deadline) = (self.patterns.clone(), self.deadline.clone());
+        let patterns = self.patterns.clone();
+        let deadline = self.deadline.clone();
         Ok(Query { index, request, args, patterns, deadline })
     }
 }

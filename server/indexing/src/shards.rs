@@ -105,7 +105,8 @@ impl Searches {
         let read = |value: &Value| Answer::read(&query.request, value);
         let is_moving =
             || self.cluster.iter().any(|cluster| cluster.view(Machine::has_master_with_open_slots));
-        let (claim, reads_here) = (self.claim()?, reads_here && !is_moving());
+        let claim = self.claim()?;
+        let reads_here = reads_here && !is_moving();
         let command = messages::ask(query, None, &KeySet::new());
         let here = || self.answer(query, None, &KeySet::new());
         let mut answers = self.ask_owners(&claim, reads_here, (&command, &query.deadline), read, here)?;
@@ -119,7 +120,8 @@ impl Searches {
         for &(target, slot) in answers.iter().flat_map(|answer| &answer.migrating) {
             moving.entry(target).or_default().insert(slot);
         }
-        let (mut parts, mut counted) = (Vec::new(), KeySet::new());
+        let mut parts = Vec::new();
+        let mut counted = KeySet::new();
         for answer in answers {
             parts.push(answer.part);
             counted.extend(answer.counted);
@@ -143,7 +145,8 @@ impl Searches {
     /// Returns the summed statistics of all shards, and their mean scan progress.
     pub fn stats_of_shards(&self, index: &Arc<LiveIndex>, deadline: &Deadline) -> Result<(Stats, f64)> {
         self.until_settled(index, deadline, |index| {
-            let (claim, here) = (self.claim()?, || Ok(self.stats_here(index, Access::Background)));
+            let claim = self.claim()?;
+            let here = || Ok(self.stats_here(index, Access::Background));
             let command = messages::ask_info(index);
             let parts = self.ask_owners(&claim, false, (&command, deadline), messages::read_info, here)?;
             let mut sum = Stats::default();

@@ -78,11 +78,13 @@ impl Searches {
     /// Calls `edit` on a catalog that includes all confirmed changes, and propagates its edits to all reachable
     /// masters.
     pub fn change_catalog<T>(&self, edit: impl FnOnce(&IndexSet) -> Result<(Vec<Edit>, T)>) -> Result<T> {
-        let (mut turn, own) = (Turn::new(clock::steady_ms()), self.turns.own.lock());
-        let (mut edit, mut value) = (Some(edit), None);
+        let mut turn = Turn::new(clock::steady_ms());
+        let own = self.turns.own.lock();
+        let mut edit = Some(edit);
+        let mut value = None;
         let result = loop {
-            let (routing, before) =
-                (self.routing().ok_or(SearchError::ClusterDown)?, self.data.indexes().current());
+            let routing = self.routing().ok_or(SearchError::ClusterDown)?;
+            let before = self.data.indexes().current();
             let attempt =
                 Attempt { searches: self, turn: &mut turn, routing, before, records: Catalog::default() };
             let result = attempt.run(|set| {
@@ -115,7 +117,8 @@ impl Searches {
         match (sender.transpose()?, args.next_opt()) {
             (_, None) => reply.bulk(self.data.indexes().current().digest()),
             (Some(sender), Some(b"BEGIN")) => {
-                let (version, checksum) = (args.u64()?, args.bytes()?);
+                let version = args.u64()?;
+                let checksum = args.bytes()?;
                 let (last_version, catalog) = self.vote(sender, version)?;
                 let is_equal = checksum == catalog.checksum().to_be_bytes();
                 reply.array(2);
@@ -195,12 +198,15 @@ impl Attempt<'_> {
     }
 
     fn ask(&self, id: NodeId) -> Result<Vote> {
-        let (searches, version, own) = (self.searches, self.turn.version(), &self.before.catalog);
+        let searches = self.searches;
+        let version = self.turn.version();
+        let own = &self.before.catalog;
         let Some(node) = self.other(id) else {
             return searches.vote(id, version);
         };
-        let (version, checksum, deadline) =
-            (version.to_string(), own.checksum().to_be_bytes(), Deadline::after(2 * TIMEOUT_MS));
+        let version = version.to_string();
+        let checksum = own.checksum().to_be_bytes();
+        let deadline = Deadline::after(2 * TIMEOUT_MS);
         searches.ask_about_catalog(node, &[b"BEGIN", version.as_bytes(), &checksum], &deadline).reply(
             |value| {
                 let [last, catalog] = value.items() else { return None };
@@ -231,7 +237,8 @@ impl Attempt<'_> {
     }
 
     fn store(&mut self, parts: &[(NodeId, Catalog)]) -> Action {
-        let (failures, mut after) = (self.send_records(parts), self.before.catalog.clone());
+        let failures = self.send_records(parts);
+        let mut after = self.before.catalog.clone();
         after.merge(self.records.clone());
         let complete = parts.iter().filter(|(id, _)| failures.iter().all(|(failed, _)| failed != id));
         self.searches.sent.lock().extend(complete.map(|(id, _)| (*id, after.checksum())));
@@ -253,8 +260,9 @@ impl Attempt<'_> {
     }
 
     fn end(&mut self, nodes: &[NodeId]) -> Action {
-        let (searches, version, deadline) =
-            (self.searches, self.turn.version(), Deadline::after(PATIENCE_MS));
+        let searches = self.searches;
+        let version = self.turn.version();
+        let deadline = Deadline::after(PATIENCE_MS);
         let ask =
             |node| searches.ask_about_catalog(node, &[b"END", version.to_string().as_bytes()], &deadline);
         let calls: Vec<_> = nodes.iter().map(|&id| (id, self.other(id).map(ask))).collect();

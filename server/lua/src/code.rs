@@ -184,7 +184,8 @@ impl Instruction {
             Operand::Register(index) => (index, 0),
             Operand::Constant(index) => (index, 1),
         };
-        let ((b, b_flag), (c, c_flag)) = (split(b), split(c));
+        let (b, b_flag) = split(b);
+        let (c, c_flag) = split(c);
         Instruction { op, a, b, c, rest: b_flag | c_flag << 1 }
     }
 

@@ -234,7 +234,8 @@ fn parse_hex(text: &[u8]) -> Option<(f64, usize)> {
     let [b'0', b'x' | b'X', text @ ..] = text else { return None };
     let len = mantissa_len(text, u8::is_ascii_hexdigit)?;
     let (mut exponent, exponent_len) = parse_exponent(&text[len..], b'p');
-    let (mut bits, mut is_fraction) = (0u64, false);
+    let mut bits = 0u64;
+    let mut is_fraction = false;
     for &byte in &text[..len] {
         let Some(digit) = char::from(byte).to_digit(16) else {
             is_fraction = true;

@@ -184,7 +184,8 @@ impl Matcher<'_> {
     fn match_at(&mut self, start: usize) -> Result<Option<usize>, Failure> {
         self.work.captures.clear();
         self.work.backtracks.truncate(0);
-        let (mut at, mut item) = (start, 0);
+        let mut at = start;
+        let mut item = 0;
         loop {
             self.meter.charge(1)?;
             let step = match self.step(at, item)? {

@@ -18,7 +18,8 @@ impl Task<'_> {
     }
 
     pub(crate) fn conclude(&self) {
-        let (job, mut backoff) = (self.job, Backoff::default());
+        let job = self.job;
+        let mut backoff = Backoff::default();
         while let Some((stage, is_known)) = self.stage() {
             // Wait until the replicas know the outcome and the routing table reflects it.
             match stage {
@@ -64,7 +65,8 @@ impl Task<'_> {
         if !self.has_valkey_replicas() {
             return;
         }
-        let (job, name) = (self.job, self.job.name.as_bytes());
+        let job = self.job;
+        let name = job.name.as_bytes();
         let mut words: Vec<&[u8]> =
             vec![b"ESTABLISH", b"SOURCE", job.source.as_bytes(), b"NAME", name, b"SLOTSRANGE"];
         words.extend(job.ranges.split([' ', '-']).map(str::as_bytes));
@@ -76,7 +78,8 @@ impl Task<'_> {
     /// Announces the end of a previously announced import, even if the replicas have changed. Otherwise, Valkey would
     /// hide its keys forever.
     fn announce_end(&self, has_moved: bool) {
-        let (imports, name) = (self.data.imports(), self.job.name.as_bytes());
+        let imports = self.data.imports();
+        let name = self.job.name.as_bytes();
         // After a restart or a full sync, this node does not know what was announced.
         let is_inherited = matches!(self.job.failure(), Some(Failure::Inherited));
         if imports.contains(name) || is_inherited && self.has_valkey_replicas() {
@@ -103,14 +106,16 @@ impl Task<'_> {
     /// Deletes the keys in the job's slots that this node does not own. Returns early if this node becomes a replica.
     pub(crate) fn delete_keys(&self) {
         let _reprieve = self.data.eviction().reprieve();
-        let (mut pace, mut backoff) = (Pace::default(), Backoff::default());
+        let mut pace = Pace::default();
+        let mut backoff = Backoff::default();
         let mut deletions = self.job.slots.iter().map(SlotDeletion::new).peekable();
         while deletions.peek().is_some() && self.stage().is_some() {
             let Some(step) = (!pace.must_wait(self)).then(|| self.enter()).flatten() else {
                 backoff.sleep();
                 continue;
             };
-            let (routing, mut garbage) = (self.cluster.routing(), Vec::new());
+            let routing = self.cluster.routing();
+            let mut garbage = Vec::new();
             while garbage.len() < STEP_KEYS
                 && let Some(deletion) = deletions.peek_mut()
             {

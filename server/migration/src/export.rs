@@ -142,13 +142,15 @@ impl Export<'_> {
         let Some((module, key)) = self.out.link.peer.modules.lacking().find_map(first_key) else {
             return failure;
         };
-        let (key, name) = (log::key(&key), module.name());
+        let key = log::key(&key);
+        let name = module.name();
         Failure::Other(format!("{failure} (the key '{key}' needs the module '{name}' on the target)"))
     }
 
     /// Runs the export up to and including FAILOVER-GRANTED.
     fn send_all(&mut self) -> Result<(), Failure> {
-        let (Task { job, cluster, data, .. }, name) = (self.task, &self.task.job.name);
+        let Task { job, cluster, data, .. } = self.task;
+        let name = &self.task.job.name;
         job.set_state(State::Snapshotting);
         self.send_snapshot()?;
         self.send_usage()?;
@@ -174,7 +176,8 @@ impl Export<'_> {
         job.set_state(State::FailoverPaused);
         // The last writes must be committed first: a node that gives away its last slot becomes a replica, and could not confirm
         // them any more.
-        let (end, ticket) = (data.log().end(), data.commits().ticket_for_all(data.log()));
+        let end = data.log().end();
+        let ticket = data.commits().ticket_for_all(data.log());
         self.forward_until(|export| {
             export.out.watch.writes.are_taken_up_to(end) && data.commits().fate(ticket) != Fate::Pending
         })?;
@@ -191,7 +194,9 @@ impl Export<'_> {
 
     /// Waits until slot ownership is decided, or the connection closes.
     fn await_decision(&mut self) {
-        let (task, link, mut backoff) = (self.task, &mut self.out.link, Backoff::default());
+        let task = self.task;
+        let link = &mut self.out.link;
+        let mut backoff = Backoff::default();
         let mut is_late = false;
         while let Some((Stage::Offered | Stage::Released, _)) = task.stage() {
             if let Err(failure) = link.receive(0).and_then(|_| link.next_message()) {

@@ -26,7 +26,8 @@ impl Gains {
 
     pub(crate) fn cron(&mut self, routing: Arc<Routing>, settings: &Settings, data: &Dataset, disk: &Disk) {
         let now_ms = clock::steady_ms();
-        let (before, now) = (std::mem::replace(&mut self.routing, routing), &self.routing);
+        let before = std::mem::replace(&mut self.routing, routing);
+        let now = &self.routing;
         if settings.appendonly || settings.save.is_empty() {
             self.save_at_ms = None;
             return;

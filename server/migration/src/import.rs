@@ -113,7 +113,8 @@ impl Task<'_> {
 
     /// Records the import in the state machine, and waits until its slots are hidden from clients.
     fn begin_import(&self) -> Result<(), Failure> {
-        let (job, mut backoff) = (self.job, Backoff::default());
+        let job = self.job;
+        let mut backoff = Backoff::default();
         self.begin(Stage::Importing)?;
         log_job!(job, Notice, "migration_started", "New slot import job created: {job}.");
         while !self.cluster.is_settled() {
@@ -125,7 +126,8 @@ impl Task<'_> {
 
     /// Adds a function library, unless this node has one of that name.
     fn add_library(&self, argv: Argv<'_>) {
-        let (scripts, code) = (self.disk.scripts(), argv.get(2));
+        let scripts = self.disk.scripts();
+        let code = argv.get(2);
         if scripts.libraries.current().iter().any(|library| *library.body == *code) {
             return;
         }
@@ -153,7 +155,8 @@ fn unsaved() -> Failure {
 impl Import<'_> {
     /// Applies the source's commands up to FAILOVER-GRANTED, and waits until this shard has all of them.
     fn receive_all(&mut self) -> Result<(), Failure> {
-        let (Task { job, data, cluster, .. }, mut pace) = (self.task, Pace::default());
+        let Task { job, data, cluster, .. } = self.task;
+        let mut pace = Pace::default();
         self.link.write_unchecked(b"+OK\r\n")?;
         // Wait until the replicas know about the import, because the bus can be slower than the replication stream. A
         // replica that is promoted must know to delete the imported keys.
@@ -296,7 +299,8 @@ impl Import<'_> {
 
     /// Whether the replicas or the search indexes have come closer to the end of the snapshot within the node timeout.
     fn makes_progress(&mut self, offset: u64) -> bool {
-        let (Task { data, replication, .. }, now_ms) = (self.task, clock::steady_ms());
+        let Task { data, replication, .. } = self.task;
+        let now_ms = clock::steady_ms();
         let replicas = replication.replicas().iter().map(|replica| replica.acked_offset.min(offset)).sum();
         let progress = Progress { replicas, indexes: data.indexes().progress() };
         self.progress.take_if(|(greatest, _)| *greatest < progress);
@@ -306,7 +310,8 @@ impl Import<'_> {
 
     /// Whether the import must wait, because indexing the remaining keys might exceed the memory limit.
     fn awaits_indexes(&mut self) -> Result<bool, Failure> {
-        let (data, now_ms) = (self.task.data, clock::steady_ms());
+        let data = self.task.data;
+        let now_ms = clock::steady_ms();
         let bytes = data.indexes().growth_bytes();
         if !self.has_keys || self.task.require_room(bytes, self.link.peer.size).is_ok() {
             self.least_growth.0 = u64::MAX;
@@ -321,8 +326,10 @@ impl Import<'_> {
     /// Whether the imported keys still have to be saved before the source may delete its copy. Starts a save if
     /// necessary.
     fn awaits_save(&mut self) -> Result<bool, Failure> {
-        let (Task { data, disk, .. }, settings) = (self.task, self.task.settings());
-        let (saves, aof) = (disk.saves(), disk.aof());
+        let Task { data, disk, .. } = self.task;
+        let settings = self.task.settings();
+        let saves = disk.saves();
+        let aof = disk.aof();
         if self.has_keys && settings.appendonly && aof.durable_offset().is_none() {
             let is_stuck = aof.last_rewrite_failed.load(Relaxed) && !aof.is_rewriting();
             return if is_stuck { Err(unsaved()) } else { Ok(true) };
@@ -342,7 +349,8 @@ impl Import<'_> {
 
     /// Waits until the imported keys are as safe from a restart or a failover as this node's own keys.
     fn await_shard(&mut self) -> Result<(), Failure> {
-        let (data, mut backoff) = (self.task.data, Backoff::default());
+        let data = self.task.data;
+        let mut backoff = Backoff::default();
         let ticket = data.commits().term().map(|term| data.commits().ticket(term, data.log().end(), true));
         let offset = self.request_acks();
         let timeout_ms = self.task.settings().cluster_manual_failover_timeout_ms;
@@ -368,7 +376,8 @@ impl Import<'_> {
 
     /// Requests acknowledgments from the replicas, and returns the offset to wait for.
     fn request_acks(&self) -> u64 {
-        let (data, replication) = (self.task.data, self.task.replication);
+        let data = self.task.data;
+        let replication = self.task.replication;
         let offset = data.log().end();
         replication.request_acks_if(|| replication.has_replicas() && !data.are_writes_paused());
         offset
@@ -389,7 +398,8 @@ impl Import<'_> {
     }
 
     fn check_memory(&mut self) -> Result<(), Failure> {
-        let (Task { data, job, .. }, now_ms) = (self.task, clock::steady_ms());
+        let Task { data, job, .. } = self.task;
+        let now_ms = clock::steady_ms();
         if now_ms - self.counted_ms >= COUNT_INTERVAL_MS {
             self.counted_ms = now_ms;
             job.keys.store(job.slots.iter().map(|slot| data.keys_in_slot(slot) as u64).sum(), Relaxed);
@@ -404,8 +414,10 @@ impl Import<'_> {
 
     /// Applies the complete commands in the input, up to the next control message.
     fn apply_input(&mut self) -> Result<Option<Message>, Failure> {
-        let (task, Link { input, peer, .. }) = (self.task, &mut self.link);
-        let (mut step, mut last_slot) = (None, None);
+        let task = self.task;
+        let Link { input, peer, .. } = &mut self.link;
+        let mut step = None;
+        let mut last_slot = None;
         let result = loop {
             let (argv, _) = match input.next() {
                 Ok(Some(command)) => command,
@@ -423,7 +435,9 @@ impl Import<'_> {
                 // The slots are hidden, so a transaction needs no isolation.
                 EntryKind::WithoutData => continue,
                 _ if is(b"FUNCTION") && argv.len() == 3 && argv.get(1).eq_ignore_ascii_case(b"LOAD") => {
-                    step.take().into_iter().for_each(|step| task.leave(step));
+                    if let Some(step) = step.take() {
+                    task.leave(step);
+                    }
                     task.add_library(argv);
                     continue;
                 }
@@ -447,7 +461,9 @@ impl Import<'_> {
             self.has_keys |= slot.is_some();
             let mut applied = self.applier.apply(argv, slot, None);
             if let Applied::NeedsExclusive = applied {
-                step.take().into_iter().for_each(|step| task.leave(step));
+                if let Some(step) = step.take() {
+                task.leave(step);
+                }
                 let mut exclusive = task.gate.enter_exclusive();
                 task.check()?;
                 self.applier.begin_batch();
@@ -458,7 +474,9 @@ impl Import<'_> {
             }
         };
         self.applier.end_batch();
-        step.into_iter().for_each(|step| task.leave(step));
+        if let Some(step) = step {
+        task.leave(step);
+        }
         result
     }
 }

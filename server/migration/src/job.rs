@@ -244,7 +244,9 @@ impl Job {
 impl fmt::Display for Job {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Job { name, ranges, .. } = self;
-        let (operation, role, peer) = (self.operation.into_str(), self.operation.peer(), self.peer());
+        let operation = self.operation.into_str();
+        let role = self.operation.peer();
+        let peer = self.peer();
         write!(f, "{{name: {name}, operation: {operation}, {role}_node_id: {peer}, slots: {ranges}}}")
     }
 }

@@ -165,7 +165,8 @@ impl Migrations {
 
     /// Asks another master to send slots to this one.
     pub fn request(self: &Arc<Self>, slots: SlotSet, source: NodeId) -> MigrationId {
-        let (name, ranges) = (Migrations::new_name(), slots.text(" "));
+        let name = Migrations::new_name();
+        let ranges = slots.text(" ");
         let job = Job::new(name, Operation::Import, (slots, ranges), (source, self.own_id()));
         self.start(&mut self.jobs.lock(), job, |task| task.request());
         name
@@ -187,7 +188,9 @@ impl Migrations {
         if let Some(at) =
             jobs.iter().position(|other| other.name == name && other.status().state == State::Connecting)
         {
-            jobs.remove(at).into_iter().for_each(|request| request.hand_over_to(&job));
+            if let Some(request) = jobs.remove(at) {
+            request.hand_over_to(&job);
+            }
         }
         self.start(&mut jobs, job, move |task| task.import(socket, applier));
     }
@@ -260,9 +263,12 @@ impl Migrations {
     ) {
         let job = Arc::new(job);
         jobs.push_front(job.clone());
-        let (migrations, own) = (self.clone(), job.clone());
+        let migrations = self.clone();
+        let own = job.clone();
         let spawned = std::thread::Builder::new().name("migration".into()).spawn(move || {
-            let (migrations, job, stats) = (&*migrations, &*own, migrations.borrow_stats());
+            let migrations = &*migrations;
+            let job = &*own;
+            let stats = migrations.borrow_stats();
             let Migrations { data, config, gate, disk, replication, cluster, .. } = migrations;
             let task = Task { migrations, data, config, gate, disk, replication, cluster, job, stats };
             work(&task);

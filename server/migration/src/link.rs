@@ -98,7 +98,8 @@ impl Introduction {
             return task.apply_usage(argv).map(|()| None).ok_or(Failure::UnexpectedMessage);
         }
         if is(2, b"FAILED") && argv.len() == 4 {
-            let (peer, text) = (task.job.operation.peer(), log::error_reply(argv.get(3)));
+            let peer = task.job.operation.peer();
+            let text = log::error_reply(argv.get(3));
             return Err(Failure::Other(format!("The {peer} node has failed: {text}")));
         }
         let known = argv.iter().nth(2).and_then(|word| str::from_utf8(word).ok()?.parse().ok());
@@ -110,7 +111,9 @@ impl Introduction {
 
 impl<'t> Link<'t> {
     pub(crate) fn new(task: &'t Task<'t>, socket: Socket) -> Link<'t> {
-        let (now_ms, input, peer) = (clock::steady_ms(), Commands::default(), Introduction::default());
+        let now_ms = clock::steady_ms();
+        let input = Commands::default();
+        let peer = Introduction::default();
         Link {
             task,
             socket,
@@ -125,7 +128,8 @@ impl<'t> Link<'t> {
 
     /// Connects to the other node, logs in, and sends CLUSTER SYNCSLOTS with these arguments and the slots of the job.
     pub(crate) fn open(task: &'t Task<'t>, head: &[&[u8]]) -> Result<Link<'t>, Failure> {
-        let (job, other) = (task.job, task.job.operation.peer());
+        let job = task.job;
+        let other = job.operation.peer();
         let failed = |step: &str, reply: &str| {
             Failure::Other(format!("{step}: {}", log::error_reply(reply.as_bytes())))
         };
@@ -294,8 +298,10 @@ impl Patience for Task<'_> {
 }
 
 fn connect_to_peer(task: &Task<'_>) -> io::Result<Socket> {
-    let (settings, routing) = (task.settings(), task.cluster.routing());
+    let settings = task.settings();
+    let routing = task.cluster.routing();
     let node = routing.nodes.iter().find(|node| node.id == task.job.peer()).ok_or(ErrorKind::NotFound)?;
-    let (host, port) = (node.address.ip.as_str(), node.address.client_port(settings.tls.replication));
+    let host = node.address.ip.as_str();
+    let port = node.address.client_port(settings.tls.replication);
     Route::to_node(host, port, &settings).connect(&settings, &task.migrations.tls, task)
 }

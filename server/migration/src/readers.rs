@@ -21,7 +21,8 @@ pub(crate) struct Pace {
 
 impl Pace {
     pub(crate) fn must_wait(&mut self, task: &Task<'_>) -> bool {
-        let (data, now_ms) = (task.data, clock::steady_ms());
+        let data = task.data;
+        let now_ms = clock::steady_ms();
         let is_lagging = data.log().excess_bytes() > LAG_MAX_BYTES;
         if !is_lagging || self.progress.0 != data.log().first() {
             self.progress = (data.log().first(), now_ms);
@@ -72,7 +73,8 @@ impl Task<'_> {
     /// Ends a step started by [`Task::enter`], and flushes its writes to the AOF and the replicas, as an IO thread does
     /// after a batch.
     pub(crate) fn leave(&self, step: Locked<'_, ()>) {
-        let (replication, settings) = (self.replication, self.settings());
+        let replication = self.replication;
+        let settings = self.settings();
         replication.request_commit();
         drop(step);
         if settings.appendonly {

@@ -93,7 +93,8 @@ impl Task<'_> {
             let is_full = self.data.lacks_room_for(bytes.saturating_add(SPARE_BYTES));
             return if is_full { Err(Failure::OutOfMemory) } else { Ok(()) };
         }
-        let (settings, routing) = (self.settings(), self.cluster.routing());
+        let settings = self.settings();
+        let routing = self.cluster.routing();
         let is_volatile = settings.maxmemory_policy.is_volatile();
         // The import may exceed the memory limit by this much, because imported keys can be evicted after the handover.
         let overshoot_bytes = import_overshoot_bytes(&settings).min(if is_volatile {
@@ -103,7 +104,8 @@ impl Task<'_> {
         });
         let slots = (0..SLOT_COUNT as u16).filter_map(Slot::new);
         let mut own = self.sizes(slots.filter(|slot| !routing.hidden.contains(*slot)));
-        let (missing_bytes, mut found_bytes) = (|| self.data.missing_bytes(bytes, overshoot_bytes), 0);
+        let missing_bytes = || self.data.missing_bytes(bytes, overshoot_bytes);
+        let mut found_bytes = 0;
         while found_bytes < missing_bytes() && !self.data.busy().is_any() {
             let size = own.next().ok_or(Failure::OutOfMemory)?;
             found_bytes += if is_volatile { size.volatile_bytes } else { size.bytes };
@@ -126,7 +128,8 @@ impl Task<'_> {
         }
         // While a slow script runs, keys must not disappear.
         let Some(step) = self.enter().filter(|_| !data.busy().is_any()) else { return true };
-        let (mut changes, evicted) = (Invalidations::default(), data.eviction().evicted_keys());
+        let mut changes = Invalidations::default();
+        let evicted = data.eviction().evicted_keys();
         store::make_room(data, &self.settings(), data_clock::now_ms(), &mut changes);
         let has_more = data.eviction().is_unfinished() && data.eviction().evicted_keys() != evicted;
         data.send_invalidations(&mut changes);

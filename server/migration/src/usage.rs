@@ -19,7 +19,8 @@ impl Task<'_> {
     pub(crate) fn usage_messages(&self) -> impl Iterator<Item = Vec<u8>> {
         let knobs = self.settings().lfu_knobs();
         walk(self.data, self.job.slots.iter(), move |db, entries| {
-            let (db, now_ms) = (db.to_string(), data_clock::now_ms());
+            let db = db.to_string();
+            let now_ms = data_clock::now_ms();
             let usages = Vec::from_iter(entries.map(|entry| {
                 let [.., a, b, c, d] = (lru_idle_ms(entry.access(), now_ms) / 1000).to_be_bytes();
                 (entry.key(), [lfu_counter(entry.access(), now_ms, knobs), a, b, c, d])
@@ -32,7 +33,8 @@ impl Task<'_> {
 
     /// Applies a USAGE message to the imported keys. Returns `None` if it is invalid.
     pub(crate) fn apply_usage(&self, argv: Argv<'_>) -> Option<()> {
-        let (policy, now_ms) = (self.settings().maxmemory_policy, data_clock::now_ms());
+        let policy = self.settings().maxmemory_policy;
+        let now_ms = data_clock::now_ms();
         let mut words = argv.iter().skip(3);
         let db = self.data.keyspace().db(parse_u64(words.next()?)? as usize)?;
         while let Some(key) = words.next() {

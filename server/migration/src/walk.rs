@@ -14,7 +14,8 @@ pub(crate) fn walk<'d, T>(
     let walk_slot = move |db: &'d Db, slot| {
         let mut cursor = (db.key_count(slot) > 0).then_some(0);
         std::iter::from_fn(move || {
-            let (from, mut result) = (cursor?, None);
+            let from = cursor?;
+            let mut result = None;
             let keys = db.lock_unless(slot, || data.busy().is_any())?;
             cursor = keys.scan_some(from, |entries| result = Some(read(db.index(), entries)));
             result

@@ -66,7 +66,8 @@ pub fn run(
     stalls: &Stalls,
 ) {
     // The current status, and the time at which to log it if it persists.
-    let (mut status, mut due_ms) = (OFF, None);
+    let mut status = OFF;
+    let mut due_ms = None;
     loop {
         if commits.term().is_none() {
             status = OFF;

@@ -56,10 +56,12 @@ impl Server {
     ///
     /// In Sentinel mode, `sentinel_conf` holds the `sentinel` lines of the configuration file.
     pub fn new(config: Config, sentinel_conf: Option<sentinel::Conf>) -> io::Result<Server> {
-        let (settings, tls) = (config.settings_shared(), Arc::new(Tls::default()));
+        let settings = config.settings_shared();
+        let tls = Arc::new(Tls::default());
         tls.configure(&settings.tls)
             .map_err(|_| io::Error::other("Failed to configure TLS. Check logs for more info."))?;
-        let (acl, shared) = (Arc::new(Acl::new(&settings)), new_shared(Arc::new(config), MAX_IO_THREADS));
+        let acl = Arc::new(Acl::new(&settings));
+        let shared = new_shared(Arc::new(config), MAX_IO_THREADS);
         let mut server = Server::standalone(&shared, tls, acl, random::hex(40), MAX_IO_THREADS);
         server.stats.track_times(settings.latency_tracking);
         let Server { ref data, ref acl, ref tls, ref disk, ref replication, .. } = server;
@@ -99,8 +101,9 @@ impl Server {
         run_id: String,
         max_threads: usize,
     ) -> Server {
-        let (data, started_ms) = (Dataset::new(shared, &run_id), clock::now_ms());
-        let (data, scripts) = (Arc::new(data), Arc::new(Scripts::default()));
+        let data = Arc::new(Dataset::new(shared, &run_id));
+        let started_ms = clock::now_ms();
+        let scripts = Arc::new(Scripts::default());
         let disk = Arc::new(Disk::new(shared, data.clone(), scripts.clone(), started_ms));
         Server {
             replication: Arc::new(Replication::new(shared, data.clone(), disk.clone(), tls.clone())),

@@ -51,7 +51,8 @@ fn describe(info: &PanicHookInfo<'_>) -> [String; 2] {
         None => info.payload().downcast_ref::<&str>().copied().unwrap_or("a panic without a message"),
     };
     let place = info.location().map(ToString::to_string).unwrap_or_default();
-    let (thread, title) = (std::thread::current(), identity::title_and_version());
+    let thread = std::thread::current();
+    let title = identity::title_and_version();
     [
         format!("{title} crashed: ASSERTION FAILED, balas={}", crate::BALAS_VERSION),
         format!("==> {place} '{what}' in thread {}", thread.name().unwrap_or("?")),

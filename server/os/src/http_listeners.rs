@@ -36,7 +36,9 @@ impl HttpListeners {
         // The old sockets are closed first, because the new addresses may overlap with them.
         sockets.registered.clear();
         sockets.new = Some(Vec::new());
-        sockets.waker.iter().for_each(Waker::wake_by_ref);
+        if let Some(waker) = &sockets.waker {
+        waker.wake_by_ref();
+        }
         if settings.http_port != 0 {
             sockets.new = Some(bind_each(settings, settings.http_port, "http", settings.tcp_backlog)?);
         }

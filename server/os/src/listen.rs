@@ -73,7 +73,8 @@ impl Listeners {
     /// A dry run of [`Listeners::bind`] and [`bind_each`] for the given `(port, purpose)` pairs. It does not bind those
     /// ports, so it cannot detect that another process is using one.
     pub fn check(settings: &Settings, ports: &[(u16, &str)]) -> io::Result<()> {
-        let (mut taken, mut has_clients) = (Vec::new(), false);
+        let mut taken = Vec::new();
+        let mut has_clients = false;
         for &(port, what) in ports {
             let found = open_each(settings, port, what, |addr| {
                 if taken.contains(&addr) {
@@ -252,7 +253,8 @@ fn listen(addr: SocketAddr, backlog: i32, keepalive_seconds: u64) -> io::Result<
 fn set_keepalive(socket: &RawSocket, seconds: u64) {
     const KERNEL_MAX: u64 = 32_767;
     let seconds = seconds.min(KERNEL_MAX);
-    let (idle, interval) = (Duration::from_secs(seconds), Duration::from_secs((seconds / 3).max(1)));
+    let idle = Duration::from_secs(seconds);
+    let interval = Duration::from_secs((seconds / 3).max(1));
     let keepalive = TcpKeepalive::new().with_time(idle).with_interval(interval).with_retries(3);
     // An error is ignored, because connections also work without probes.
     let _ = if seconds == 0 { socket.set_keepalive(false) } else { socket.set_tcp_keepalive(&keepalive) };

@@ -222,9 +222,10 @@ impl<S: Subscriber> Layer<S> for Formatter {
             tracing::Level::INFO => Level::Notice,
             tracing::Level::WARN | tracing::Level::ERROR => Level::Warning,
         };
-        let (now_ms, role) = (clock::now_ms(), ROLE.load(Ordering::Relaxed) as char);
-        let (line, (format, timestamps)) =
-            (Line { now_ms, role, level, message: &message, fields: &others }, *STYLE.read());
+        let now_ms = clock::now_ms();
+        let role = ROLE.load(Ordering::Relaxed) as char;
+        let line = Line { now_ms, role, level, message: &message, fields: &others };
+        let (format, timestamps) = *STYLE.read();
         raw(&match format {
             LogFormat::Legacy if self.is_json => line.json_with_time_ms(),
             _ => line.text(format, timestamps),

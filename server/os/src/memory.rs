@@ -128,7 +128,8 @@ fn allocate_large(bytes: usize, is_zeroed: bool) -> *mut u8 {
     if !types::is_mapped(bytes) {
         return block_in(mi_allocate(Layout::array::<u8>(len).expect("less than 128 MB"), is_zeroed));
     }
-    let (access, kind) = (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS);
+    let access = libc::PROT_READ | libc::PROT_WRITE;
+    let kind = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
     // SAFETY: a new anonymous mapping at an address of the system's choice affects no other memory, and the advice is for
     // this mapping.
     unsafe {
@@ -178,7 +179,8 @@ unsafe impl GlobalAlloc for CountingAllocator {
 
     #[inline(never)]
     unsafe fn realloc(&self, ptr: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
-        let (size, align) = (layout.size(), layout.align());
+        let size = layout.size();
+        let align = layout.align();
         // SAFETY: the caller passes a block of this allocator with its layout, and a new size that makes a valid layout.
         // If both sizes have the same source, the block is resized there if possible. Otherwise, its contents are copied to
         // a new block, and it is freed.
@@ -194,7 +196,8 @@ unsafe impl GlobalAlloc for CountingAllocator {
                     block_in(mi::mi_realloc(allocation_of(ptr), LARGE_OFFSET + new_size))
                 }
                 (Source::Mapped, Source::Mapped, Some(remap)) => {
-                    let (len, new_len) = (LARGE_OFFSET + size, LARGE_OFFSET + new_size);
+                    let len = LARGE_OFFSET + size;
+                    let new_len = LARGE_OFFSET + new_size;
                     block_in((remap.call)(allocation_of(ptr), len, new_len, remap.flags))
                 }
                 _ => {

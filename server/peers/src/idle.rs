@@ -26,7 +26,8 @@ impl<T> IdleConnections<T> {
 
     /// Closes connections that have been idle for too long, and returns how many remain.
     pub fn close_old(&self) -> usize {
-        let (mut idle, now_ms) = (self.idle.lock(), clock::steady_ms());
+        let mut idle = self.idle.lock();
+        let now_ms = clock::steady_ms();
         idle.retain(|(.., used_ms)| now_ms - used_ms < self.idle_max_ms);
         idle.len()
     }

@@ -74,7 +74,8 @@ impl<'p> Peer<'p> {
 
     /// Reads a reply of any type. Requires: no other reply follows it.
     pub fn value(&mut self) -> io::Result<Value> {
-        let (mut decoder, mut bytes) = (Decoder::new(Limits::CLIENT), Vec::new());
+        let mut decoder = Decoder::new(Limits::CLIENT);
+        let mut bytes = Vec::new();
         loop {
             if self.input.fill_buf()?.is_empty() {
                 return Err(ErrorKind::ConnectionReset.into());

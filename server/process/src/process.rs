@@ -107,7 +107,11 @@ pub fn run(prepared: Prepared) -> io::Result<i32> {
         // Load on a separate thread, so that the server can be shut down in the meantime.
         spawn("loader", move || {
             let loaded = crate::process::load::load(&loader)
-                .inspect_err(|error| error.advice().into_iter().for_each(log::warning))
+                .inspect_err(|error| {
+                if let Some(advice) = error.advice() {
+                log::warning(advice);
+                }
+                })
                 .map_err(io::Error::other);
             drop(loading);
             match loaded.and_then(|()| start_followers(&loader.replication, loader.cluster.clone())) {
@@ -155,7 +159,9 @@ fn group_named(name: &str) -> io::Result<nix::unistd::Group> {
 /// Starts the threads that do not serve clients.
 fn start_helpers(server: &Arc<Server>) -> io::Result<()> {
     server.disk.start_snapshot_thread()?;
-    let (monitored, writing, syncing) = (server.clone(), server.disk.clone(), server.disk.clone());
+    let monitored = server.clone();
+    let writing = server.disk.clone();
+    let syncing = server.disk.clone();
     spawn("memory", move || memory_monitor::run(&monitored))?;
     spawn("aof", move || writing.aof().run())?;
     spawn("aof-sync", move || syncing.aof().run_sync())?;

@@ -19,7 +19,8 @@ pub(crate) struct Pause {
 impl Replication {
     /// Pauses writes on behalf of a client. Returns false if a backup pause is already active.
     pub fn begin_backup_pause(&self, _: ExclusiveProof<'_>, client: u64, timeout_ms: i64) -> bool {
-        let (mut pause, now_ms) = (self.backup_pause.lock(), clock::steady_ms());
+        let mut pause = self.backup_pause.lock();
+        let now_ms = clock::steady_ms();
         if pause.as_ref().is_some_and(|pause| now_ms < pause.until_ms) {
             return false;
         }

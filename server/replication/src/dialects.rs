@@ -174,7 +174,8 @@ impl ReplicaDialects {
 
     /// Records a full sync that has failed or may fail. Returns whether it is the replica's first.
     fn count(&self, replica: &str, why: Unreadable) -> bool {
-        let (mut attempts, now_ms) = (self.attempts.lock(), clock::steady_ms());
+        let mut attempts = self.attempts.lock();
+        let now_ms = clock::steady_ms();
         attempts.retain(|_, attempts| now_ms - attempts.last_ms < MEMORY_MS);
         let count = attempts.get(replica).map_or(1, |attempts| attempts.count.saturating_add(1));
         attempts.insert(replica.to_owned(), Attempts { count, last_ms: now_ms, why });
@@ -290,7 +291,8 @@ impl Replication {
             return;
         }
         let promoted_at = u64::try_from(self.data.history().ids().second_offset - 1).ok();
-        let (replicas, logs) = (self.replicas.lock(), self.dialects.logs.lock());
+        let replicas = self.replicas.lock();
+        let logs = self.dialects.logs.lock();
         for dialect in self.dialects.all_present() {
             let is_connected = replicas.values().any(|replica| replica.dialect == Some(dialect));
             let last_offset = logs[dialect as usize].left_at.max(promoted_at);

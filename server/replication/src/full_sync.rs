@@ -396,7 +396,8 @@ impl Replication {
         let settings = self.settings();
         let group = RefCell::new(group);
         let is_wanted = || self.is_full_sync_wanted();
-        let (mut changes, mut suits_folder) = (0, false);
+        let mut changes = 0;
+        let mut suits_folder = false;
         // `take` calls `begin` first, and then `create` with the offset.
         let create = |offset| {
             self.announce(&mut group.borrow_mut(), offset);
@@ -406,7 +407,8 @@ impl Replication {
         };
         let begin = |exclusive: &mut Exclusive<'_>| {
             changes = self.data.changes();
-            let (encoding, own) = (self.encoding_for(kind), self.disk.saves().dialect().get(&settings));
+            let encoding = self.encoding_for(kind);
+            let own = self.disk.saves().dialect().get(&settings);
             suits_folder = own.reads(encoding.dialect) && own.backlens() == encoding.backlens;
             self.begin_snapshot(exclusive, &mut group.borrow_mut(), FeedState::WaitsForFile)
         };
@@ -527,7 +529,9 @@ impl Write for Fanout<'_> {
     /// them. Fails if none is left, or if the snapshot is not needed any more.
     fn write(&mut self, piece: &[u8]) -> io::Result<usize> {
         const PAUSE: Duration = Duration::from_millis(1);
-        self.receivers.iter_mut().for_each(|receiver| receiver.sent = 0);
+        for receiver in &mut self.receivers {
+        receiver.sent = 0;
+        }
         loop {
             let timeout = Duration::from_secs(self.replication.config.settings().repl_timeout_seconds.max(1));
             self.receivers.retain_mut(|receiver| {

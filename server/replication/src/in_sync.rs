@@ -146,7 +146,8 @@ impl Replication {
 
     /// Sets the role, at startup or on a role change. Writes that are uncommitted at this point are never committed.
     pub(crate) fn begin_role(&self, proof: ExclusiveProof<'_>, is_replica: bool) {
-        let (rule, commits) = (self.in_sync.rule.lock(), self.data.commits());
+        let rule = self.in_sync.rule.lock();
+        let commits = self.data.commits();
         commits.end_term(proof);
         self.data.history().set_replica(proof, is_replica);
         commits.begin_term(proof, self.data.log());
@@ -191,7 +192,8 @@ impl Replication {
     ///
     /// Requires: the role cannot change.
     pub fn review_alone(&self, is_busy: bool) {
-        let (settings, mut roster) = (self.settings(), self.in_sync.roster.lock());
+        let settings = self.settings();
+        let mut roster = self.in_sync.roster.lock();
         if settings.cluster_enabled {
             return;
         }
@@ -199,7 +201,8 @@ impl Replication {
             *roster = None;
             return self.set_commit_rule(None);
         }
-        let (roster, (round, acked)) = (roster.get_or_insert_with(|| Roster::new([])), self.round(is_busy));
+        let roster = roster.get_or_insert_with(|| Roster::new([]));
+        let (round, acked) = self.round(is_busy);
         let peer = |(id, offset)| Peer {
             id,
             acked_offset: Some(offset),
@@ -227,7 +230,8 @@ impl Replication {
 
     /// Returns how much of the log this replica may confirm to a synchronous master.
     fn safe_offset(&self, end: u64) -> u64 {
-        let (aof, settings) = (self.disk.aof(), self.config.settings());
+        let aof = self.disk.aof();
+        let settings = self.config.settings();
         match () {
             () if self.record_promises_too_much() => 0,
             () if settings.syncs_each_write() && !aof.avoids_syncs(&settings) => {

@@ -92,7 +92,8 @@ impl Replication {
             conn.master_link()?.0.mark_held(&marks);
             return None;
         }
-        let (mark, mut bytes) = ((*marks.first()?)?, bytes.to_vec());
+        let mark = (*marks.first()?)?;
+        let mut bytes = bytes.to_vec();
         let name = json_rules::name_offset(&bytes)?;
         mark.put(&mut bytes[name..]);
         Some(([&mark.on(argv.name())[..]].into_iter().collect(), bytes))

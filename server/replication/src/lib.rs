@@ -404,7 +404,9 @@ impl Replication {
                 silent.push(*client);
             }
         }
-        silent.into_iter().for_each(|client| self.kill(client));
+        for client in silent {
+        self.kill(client);
+        }
     }
 
     /// Returns how many nodes have the log up to `offset` in their AOF: this node (0 or 1), and replicas.

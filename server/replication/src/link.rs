@@ -249,7 +249,8 @@ impl LinkAttempt<'_> {
             log::notice("Partial resynchronization not possible (no cached master)");
             ("?".to_owned(), "-1".to_owned())
         } else {
-            let (replid, offset) = (data.history().ids().replid, data.log().end() + 1);
+            let replid = data.history().ids().replid;
+            let offset = data.log().end() + 1;
             log::notice(&format!("Trying a partial resynchronization (request {replid}:{offset})."));
             (replid, offset.to_string())
         };
@@ -304,7 +305,8 @@ impl LinkAttempt<'_> {
             "STATUS=MASTER <-> REPLICA sync: Partial Resynchronization accepted. Ready to accept connections in \
              read-write mode.\n",
         );
-        let (replication, data) = (self.replication, &self.replication.data);
+        let replication = self.replication;
+        let data = &replication.data;
         let exclusive = self.enter_exclusive()?;
         if let Some(replid) = replid.filter(|replid| *replid != data.history().ids().replid) {
             log::notice(&format!("Master replication ID changed to {replid}"));

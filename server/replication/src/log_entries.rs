@@ -57,7 +57,8 @@ pub(crate) fn all_logged(
     mut offsets: Range<u64>,
     mut test: impl FnMut(LogEntry<'_>) -> bool,
 ) -> bool {
-    let (mut stream, mut in_transaction) = (Vec::new(), false);
+    let mut stream = Vec::new();
+    let mut in_transaction = false;
     while !offsets.is_empty() {
         let kept = stream.len();
         let wanted = (offsets.end - offsets.start).min(PART_BYTES.max(kept) as u64);

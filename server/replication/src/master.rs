@@ -49,7 +49,8 @@ impl Replication {
         let kind =
             Kind { diskless, functions_only, recipient: handshake.map_or(Recipient::OwnFiles, recipient) };
         let label = replica_label(handshake, conn.session().peer());
-        let (client, since_ms) = (conn.session().id(), clock::steady_ms());
+        let client = conn.session().id();
+        let since_ms = clock::steady_ms();
         let snapshot_only = handshake.is_some_and(|said| said.snapshot_only);
         let waiting = Waiting { client, socket, kind, expects_fullresync, snapshot_only, label, since_ms };
         if let Some(offset) = self.request_full_sync(waiting) {
@@ -94,7 +95,8 @@ impl Replication {
             knows_stop_mark: handshake.knows_stop_mark,
             ignores_json_marks: crate::json_marks::ignores_marks(&handshake),
         };
-        let (feed, dialect) = (Arc::new(Feed::new(conn.session().id(), socket, cursor)), replica.dialect);
+        let feed = Arc::new(Feed::new(conn.session().id(), socket, cursor));
+        let dialect = replica.dialect;
         let mut replicas = self.replicas.lock();
         replicas.insert(feed.client(), replica);
         self.change_feeds(&replicas, |feeds| feeds.push(feed.clone()));

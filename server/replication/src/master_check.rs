@@ -64,7 +64,8 @@ impl Replication {
     pub fn report_lineage(&self, replid: &[u8], node_id: Option<&str>) -> String {
         self.settle_if_due();
         let lineage = self.lineage();
-        let (found, count) = (lineage.find(&String::from_utf8_lossy(replid)), lineage.terms.len());
+        let found = lineage.find(&String::from_utf8_lossy(replid));
+        let count = lineage.terms.len();
         let was_left_on_purpose = |at: usize| lineage.terms[at + 1..].iter().any(|term| !term.is_provisional);
         let loss = match () {
             () if !lineage.is_provisional() => "intact",
@@ -170,7 +171,8 @@ impl LinkAttempt<'_> {
     fn lineage_in(&self, info: &str) -> Option<(Lineage, String)> {
         let field = |name: &str| info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
         let number = |name: &str| field(name)?.parse::<u64>().ok();
-        let (replid, offset) = (field("master_replid")?, number("master_repl_offset")?);
+        let replid = field("master_replid")?;
+        let offset = number("master_repl_offset")?;
         let has_keys = info.lines().any(|line| line.starts_with("db") && line.contains(":keys="));
         let has_loaded_none =
             number("aof_enabled") == Some(0) && number("rdb_last_load_keys_loaded") == Some(0);
@@ -218,7 +220,8 @@ impl LinkAttempt<'_> {
     /// its `replid` so that the refusal is remembered.
     fn decide(&self, master: &Lineage, replid: &str) -> io::Result<()> {
         let replication = self.replication;
-        let (own, can_take_over) = (replication.lineage(), replication.can_take_over());
+        let own = replication.lineage();
+        let can_take_over = replication.can_take_over();
         let mut target = self.lock_target()?;
         let is_restored = own.start == Start::Restored;
         if target.consent != Consent::Given {
@@ -242,7 +245,8 @@ impl LinkAttempt<'_> {
     }
 
     fn log_refusal(&self, is_restored: bool, master: &Lineage) {
-        let (Master { host, port, .. }, command) = (&self.master, self.master.command_to_accept());
+        let Master { host, port, .. } = &self.master;
+        let command = self.master.command_to_accept();
         let why = match (is_restored, master.has_keys) {
             (true, _) => "does not have the restored backup",
             (false, _) if master.is_blank && !master.is_provisional() => "has never had a key",

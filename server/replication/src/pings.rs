@@ -13,7 +13,8 @@ const MAX_BYTES: u64 = 16 << 20;
 impl LinkAttempt<'_> {
     /// Truncates the log to `offset`, if no writes follow it.
     pub(crate) fn go_back_to(&self, offset: u64) -> io::Result<()> {
-        let (replication, log) = (self.replication, self.replication.data.log());
+        let replication = self.replication;
+        let log = replication.data.log();
         let mut exclusive = self.enter_exclusive()?;
         if replication.data.history().is_unknown() || log.end() <= offset {
             return Ok(());

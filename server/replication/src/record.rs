@@ -92,7 +92,9 @@ impl Record {
             // written them.
             (Files::Aof { quiet: None, .. }, Some(point)) if lineage.find(&point.replid).is_some() => {
                 let newest = lineage.terms.last_mut().filter(|term| term.replid == point.replid);
-                newest.into_iter().for_each(|term| term.end = point.end);
+                if let Some(term) = newest {
+                term.end = point.end;
+                }
             }
             (_, Some(point)) => lineage.cut_at(point),
             (Files::Aof { .. }, None) if has_keys => {}

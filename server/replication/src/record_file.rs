@@ -26,7 +26,8 @@ impl RecordFile {
     /// Reads the previous process's record, or returns an empty one.
     pub(crate) fn open(settings: &Settings) -> (RecordFile, Record) {
         let old = ["replication.state".to_owned(), format!("watched-by-sentinels-{}", settings.own_port())];
-        let ([state, rules], own) = (old.map(|name| settings.dir.join(name)), path(settings));
+        let [state, rules] = old.map(|name| settings.dir.join(name));
+        let own = path(settings);
         // Files of format 3 take precedence: the first save removes them, so any that exist are newer than the record.
         match (read(&state), read(&rules), read(&own).map(|text| Record::parse(&text))) {
             (None, None, Some(Some(record))) => {
@@ -51,7 +52,8 @@ impl RecordFile {
     /// Saves `record`, or removes the file if it is `None`. After an error, calls are ignored until the retry delay has
     /// passed.
     pub(crate) fn store(&mut self, settings: &Settings, record: Option<Record>) {
-        let (wanted, now_ms) = (record.map(|record| (path(settings), record)), clock::steady_ms());
+        let wanted = record.map(|record| (path(settings), record));
+        let now_ms = clock::steady_ms();
         if self.failed_ms.is_some_and(|at_ms| now_ms - at_ms < SAVE_AGAIN_MS) {
             return;
         }

@@ -98,7 +98,8 @@ impl Recorder {
             blank_until: (last.lineage.is_blank || last.lineage.terms.is_empty()).then_some(0),
             ..Notes::default()
         });
-        let (says_intact, has_intact_files) = (AtomicBool::new(last.is_intact), AtomicBool::new(false));
+        let says_intact = AtomicBool::new(last.is_intact);
+        let has_intact_files = AtomicBool::new(false);
         let file = Mutex::new(Some(file));
         Recorder { last, file, notes, says_intact, has_intact_files, bell: Bell::default() }
     }
@@ -192,7 +193,8 @@ impl Replication {
     /// Whether the RDB file is a leftover from a full sync, and loading it would make it the shard's data. It may be
     /// months old.
     pub fn has_leftover_dump(&self) -> bool {
-        let (last, settings) = (&self.recorder.last, self.settings());
+        let last = &self.recorder.last;
+        let settings = self.settings();
         (!self.is_replica() || last.was_master)
             && !settings.persists()
             && self.recorder.has_sync_file(&settings)
@@ -213,7 +215,8 @@ impl Replication {
     ///
     /// Requires: the dataset is loaded, and no command has used it.
     pub fn note_start(&self, proof: ExclusiveProof<'_>, files: &Files, is_marked: bool) {
-        let (last, settings) = (&self.recorder.last, self.settings());
+        let last = &self.recorder.last;
+        let settings = self.settings();
         let has_data = self.has_data();
         let mut restart = last.restart(files, has_data);
         let is_replaced = restart.lineage.start == Start::Replaced;
@@ -379,7 +382,8 @@ impl Replication {
 
     /// Notes that the dataset has no keys at `ahead` bytes after the end of the log.
     fn note_empty(&self, ahead: u64) {
-        let (newest, changes) = (self.lineage().terms.pop(), self.data.changes());
+        let newest = self.lineage().terms.pop();
+        let changes = self.data.changes();
         if let Some(term) = newest.filter(|_| !self.has_data()) {
             self.recorder.notes.lock().empty = Some((Term::new(term.replid, term.end + ahead), changes));
         }
@@ -391,7 +395,8 @@ impl Replication {
         if self.is_replica() || history.is_settled() {
             return;
         }
-        let (has_written, now_ms) = (self.has_written(), clock::steady_ms());
+        let has_written = self.has_written();
+        let now_ms = clock::steady_ms();
         if !history.is_provisional() {
             if has_written || self.acked_by(0) > 0 {
                 self.save_restored();
@@ -464,7 +469,8 @@ impl Replication {
         });
         drop(no_exclusive);
         if let Some(file) = &mut *self.recorder.file.lock() {
-            let (settings, mark) = (self.settings(), &self.disk.aof().mark);
+            let settings = self.settings();
+            let mark = &self.disk.aof().mark;
             if let Some(record) = record.as_mut().filter(|record| record.is_intact) {
                 record.is_intact = mark.keep(&settings).is_ok();
             }
@@ -494,7 +500,8 @@ impl Replication {
         if !self.settings().appendonly && noted != Some(self.data.changes()) {
             self.note_empty(0);
         }
-        let (may_lack_data, mut target) = (self.may_lack_data(), self.target.lock());
+        let may_lack_data = self.may_lack_data();
+        let mut target = self.target.lock();
         let has_lease = self.data.holds().is_deferred(HoldOwner::Lease);
         if self.data.history().is_shared() && has_lease {
             (target.served_ms, target.linked_ms) = (Some(clock::stable_wall_ms()), None);
@@ -513,14 +520,19 @@ impl Replication {
         if lineage.find(&replid).is_none() {
             lineage.push(Term { is_provisional: history.is_provisional(), ..Term::new(replid, 0) });
         }
-        lineage.terms.last_mut().into_iter().for_each(|term| term.end = 0);
+        if let Some(term) = lineage.terms.last_mut() {
+        term.end = 0;
+        }
         // Only a provisional term needs `has_keys`. Otherwise it stays true, so that the record is not rewritten each time the
         // dataset becomes empty.
         lineage.has_keys |= !lineage.is_provisional();
         let target = self.target.lock();
-        let (source, promoted_at, served_ms) = (target.source.clone(), target.promoted_at, target.served_ms);
+        let source = target.source.clone();
+        let promoted_at = target.promoted_at;
+        let served_ms = target.served_ms;
         let was_master = target.was_master || !self.is_replica();
-        let (peers, overruled) = (target.former_peers.clone(), target.overruled.clone());
+        let peers = target.former_peers.clone();
+        let overruled = target.overruled.clone();
         drop(target);
         let notes = self.recorder.notes.lock();
         let (empty_at, sync_file) =

@@ -37,7 +37,9 @@ impl Replication {
             while replication.has_lost_sentinels() {
                 let peers = replication.target.lock().former_peers.clone();
                 // A peer that is down, or does not know the command, is tried again in the next round.
-                peers.iter().for_each(|peer| drop(replication.report_to(peer)));
+                for peer in &peers {
+                let _ = replication.report_to(peer);
+                }
                 std::thread::sleep(PERIOD);
             }
             replication.is_in_roll_call.store(false, Ordering::Relaxed);

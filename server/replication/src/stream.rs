@@ -27,7 +27,8 @@ impl Replication {
 
     /// Records that data has arrived from the master, and how much of it is not applied yet.
     pub fn received(&self, master: &Conn) {
-        let (now_ms, unapplied_bytes) = (clock::steady_ms(), master.unread_bytes());
+        let now_ms = clock::steady_ms();
+        let unapplied_bytes = master.unread_bytes();
         self.master_io_ms.store(now_ms, Relaxed);
         self.unapplied_bytes.store(unapplied_bytes as u64, Relaxed);
         let has_part = unapplied_bytes > 0 || master.session().multi().is_some();

@@ -142,7 +142,8 @@ impl Target {
 
     /// Records that this node cannot apply its master's data.
     pub(crate) fn fail(&mut self, reason: String) {
-        let ((count, last_ms), now_ms) = (self.failures, clock::steady_ms());
+        let (count, last_ms) = self.failures;
+        let now_ms = clock::steady_ms();
         let is_in_a_row = self.failure.is_some() || now_ms - last_ms < 10 * LONGEST_PAUSE.as_millis() as i64;
         self.failures = (if is_in_a_row { count + 1 } else { 1 }, now_ms);
         self.failure = Some(reason);
@@ -172,9 +173,12 @@ impl Target {
         let failure = self.failure.take().filter(|_| master.is_some());
         let failures = (u32::from(failure.is_some()), self.failures.1);
         let generation = self.generation + 1;
-        let (source, served_ms, linked_ms) = (self.source.take(), self.served_ms, self.linked_ms);
+        let source = self.source.take();
+        let served_ms = self.served_ms;
+        let linked_ms = self.linked_ms;
         let has_kept_files = self.has_kept_files && master.is_some();
-        let (was_master, former_peers) = (self.was_master, std::mem::take(&mut self.former_peers));
+        let was_master = self.was_master;
+        let former_peers = std::mem::take(&mut self.former_peers);
         let kept = Target {
             was_master,
             former_peers,
@@ -251,8 +255,10 @@ impl Replication {
     /// node timeout of that failover. Under Redis, the old master would not have been replaced yet, so this node waits
     /// until they have compared their data.
     pub fn predecessor(&self) -> Option<(String, u64)> {
-        let (may_lack_data, target) = (self.may_lack_data(), self.target.lock());
-        let (id, offset) = (target.source.clone().filter(|_| may_lack_data)?, target.promoted_at);
+        let may_lack_data = self.may_lack_data();
+        let target = self.target.lock();
+        let id = target.source.clone().filter(|_| may_lack_data)?;
+        let offset = target.promoted_at;
         drop(target);
         let has_accepted = self.replicas.lock().values().any(|replica| replica.name == id);
         (!has_accepted).then_some((id, offset))
@@ -414,7 +420,8 @@ impl Replication {
         self.data.history().mark_restored();
         self.note_recovery(proof);
         self.recorder.note_chosen(self.data.changes());
-        let (connected, target) = (self.replica_addresses(), &mut *self.target.lock());
+        let connected = self.replica_addresses();
+        let target = &mut *self.target.lock();
         target.source = None;
         target.overruled =
             target.former_peers.iter().filter(|peer| !connected.contains(peer)).cloned().collect();

@@ -232,7 +232,8 @@ impl LinkAttempt<'_> {
 
     /// Schedules a BGSAVE if the master's snapshot, which is now the RDB file, is not in the data directory's dialect.
     fn keep_dialect(&self, loaded: &Loaded) {
-        let (saves, settings) = (self.replication.disk.saves(), self.replication.settings());
+        let saves = self.replication.disk.saves();
+        let settings = self.replication.settings();
         let own = saves.dialect().get(&settings);
         // A node that started without a file has already adopted its master's dialect.
         let is_foreign = loaded.producer != own
@@ -249,7 +250,8 @@ impl LinkAttempt<'_> {
     /// Records that the dataset is about to be removed. Until another one is loaded, commands fail with LOADING, and this
     /// node has no AOF and no offset, and cannot be elected.
     fn give_up_dataset(&self, exclusive: &mut Exclusive<'_>) -> SoleAccess<'_> {
-        let (replication, data) = (self.replication, &self.replication.data);
+        let replication = self.replication;
+        let data = &replication.data;
         log::notice("MASTER <-> REPLICA sync: Flushing old data");
         let sole = data.loading().begin_alone(exclusive.proof());
         replication.disk.aof().switch_off(exclusive.proof());

@@ -106,7 +106,8 @@ impl Watched<'_> {
 
     /// Asks the Sentinels for a coordinated failover, and waits for its end. Returns whether they name another master.
     pub fn hand_over(&self, deadline_ms: i64, is_aborted: impl Fn() -> bool) -> bool {
-        let (replication, mut until_ms) = (self.replication, clock::steady_ms() + HANDOVER_STEP_MS);
+        let replication = self.replication;
+        let mut until_ms = clock::steady_ms() + HANDOVER_STEP_MS;
         let is_done = || replication.is_replica() && self.watch.lock().has_successor();
         // A running handover continues without replicas, because a master disconnects them when it changes its role.
         let is_possible =
@@ -212,7 +213,8 @@ impl Watched<'_> {
     pub fn state(&self, acl: &Acl) -> WatchState {
         let saved = self.replication.recorder.saved_rules();
         let mut watch_state = self.watch.lock().state(clock::steady_ms(), saved);
-        let (replication, settings) = (self.replication, self.replication.settings());
+        let replication = self.replication;
+        let settings = replication.settings();
         // A successor without replicas loses its writes if it also fails. With `appendfsync always`, it is better to
         // wait for this server, which may restart soon.
         let would_be_alone = !replication.is_replica() && replication.replica_count() < 2;
@@ -251,7 +253,8 @@ impl Watched<'_> {
     /// Checks timeouts. Runs several times per second. `is_serving` means that the server is able to respond to
     /// Sentinels.
     pub fn cron(&self, is_serving: bool) {
-        let (now_ms, is_replica) = (clock::steady_ms(), self.replication.is_replica());
+        let now_ms = clock::steady_ms();
+        let is_replica = self.replication.is_replica();
         let master_lost_data = self.replication.master_lost_data();
         let replicas = if self.is_holding() { self.replication.replicas() } else { Vec::new() };
         let must_accept = self.change(|watch| {
@@ -283,11 +286,13 @@ impl Watched<'_> {
         if watch.restart_rules() != rules {
             self.replication.recorder.ring();
         }
-        let (now_ms, until_ms) = (clock::steady_ms(), watch.holds_until_ms());
+        let now_ms = clock::steady_ms();
+        let until_ms = watch.holds_until_ms();
         let is_holding = now_ms < until_ms;
         let was_holding = self.is_holding();
         let awaited = watch.awaited_replicas(now_ms);
-        let (holds, held_since_ms) = (self.replication.data.holds(), &self.replication.held_since_ms);
+        let holds = self.replication.data.holds();
+        let held_since_ms = &self.replication.held_since_ms;
         if !was_holding {
             held_since_ms.store(now_ms, Relaxed);
         }

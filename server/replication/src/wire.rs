@@ -29,8 +29,12 @@ impl LinkAttempt<'_> {
     /// A DNS lookup cannot be interrupted, so another thread connects. If the master changes, that thread is abandoned.
     pub(crate) fn connect(&self) -> io::Result<Peer<'_>> {
         let result = Arc::new(Mutex::new(None));
-        let (replication, master, done) = (self.replication.clone(), self.master.clone(), result.clone());
-        let (generation, stats, settings) = (self.generation, self.stats.clone(), replication.settings());
+        let replication = self.replication.clone();
+        let master = self.master.clone();
+        let done = result.clone();
+        let generation = self.generation;
+        let stats = self.stats.clone();
+        let settings = replication.settings();
         std::thread::Builder::new().name("connect".into()).spawn(move || {
             let attempt = LinkAttempt { replication: &replication, generation, master, stats };
             let route = Route::to_node(&attempt.master.host, attempt.master.port, &settings);

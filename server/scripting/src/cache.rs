@@ -65,7 +65,8 @@ pub struct Script {
 impl Script {
     pub fn new(body: &[u8], sha: Sha) -> Result<Script, Vec<u8>> {
         let (flags, head_len) = flags::flags_of_script(body)?;
-        let (reach, may_search) = (OnceLock::new(), names_search_command(body));
+        let reach = OnceLock::new();
+        let may_search = names_search_command(body);
         Ok(Script { sha, body: body.into(), flags, head_len, may_search, reach, last_use: AtomicU64::new(0) })
     }
 

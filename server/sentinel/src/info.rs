@@ -58,7 +58,8 @@ impl Info {
     /// Reads the reply to INFO. Unknown fields and invalid values are ignored.
     pub fn parse(text: &str) -> Info {
         let mut info = Info::default();
-        let (mut host, mut port) = (None, None);
+        let mut host = None;
+        let mut port = None;
         for line in text.lines() {
             let Some((field, value)) = line.split_once(':') else { continue };
             match field {

@@ -72,7 +72,8 @@ impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Notice { sentinel, sentinels, votes_needed, .. } = self;
         write!(f, "{}sentinel={sentinel},verdict={}", Self::PREFIX, name_of(self.verdict, &VERDICTS))?;
-        let (hold, keep) = (u8::from(self.wants_hold), u8::from(self.wants_data_kept));
+        let hold = u8::from(self.wants_hold);
+        let keep = u8::from(self.wants_data_kept);
         write!(f, ",sentinels={sentinels},votes={votes_needed},hold={hold},guard={keep}")?;
         write!(f, ",replicas={},down_after_ms={}", self.replicas, self.down_after_ms)?;
         if self.awaits_loading {

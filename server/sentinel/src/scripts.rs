@@ -100,7 +100,8 @@ impl ScriptQueue {
                     running += 1;
                     job.attempts += 1;
                     job.state = State::Running { since_ms: now_ms, is_killed: false };
-                    let (path, args) = (job.path.clone(), job.args.clone());
+                    let path = job.path.clone();
+                    let args = job.args.clone();
                     out.push(ScriptAction::Start { script: job.id, path, args });
                 }
                 State::Running { since_ms, is_killed }

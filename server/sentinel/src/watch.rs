@@ -355,7 +355,9 @@ impl Watch {
         if self.phase == Phase::Loading || is_full || is_outdated || is_stale {
             return None;
         }
-        let (verdict, link, awaits_loading) = (notice.verdict, notice.link, notice.awaits_loading);
+        let verdict = notice.verdict;
+        let link = notice.link;
+        let awaits_loading = notice.awaits_loading;
         if verdict != Verdict::Replica && self.named_by.len() < NOTICES_MAX {
             self.named_by.insert(notice.sentinel.clone());
         }

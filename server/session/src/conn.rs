@@ -226,7 +226,9 @@ impl Conn {
         self.output.trim();
         if is_idle {
             self.input.shrink_to_fit();
-            self.large.iter_mut().for_each(|large| large.shrink());
+            if let Some(large) = &mut self.large {
+            large.shrink();
+            }
             self.output.shrink_to_fit();
             self.uncommitted.shrink_to_fit();
         }

@@ -196,7 +196,8 @@ impl Stream {
         let lost = |_: Lost| io::Error::from(io::ErrorKind::InvalidData);
         let mut sent = 0;
         loop {
-            let (from, most) = (cursor.get(), if self.is_full { TRIED_BYTES } else { PIECE_BYTES });
+            let from = cursor.get();
+            let most = if self.is_full { TRIED_BYTES } else { PIECE_BYTES };
             self.piece.clear();
             if from < end {
                 write_log.read(from, most, &mut self.piece).map_err(lost)?;

@@ -141,7 +141,8 @@ impl Holds {
     /// Changes a hold's start or end time. If this lifts the hold, wakes the IO threads to resume their waiting
     /// clients.
     fn shorten(&self, owner: HoldOwner, change: impl FnOnce(&Hold)) {
-        let (hold, now_ms) = (&self.by_owner[owner as usize], clock::steady_ms());
+        let hold = &self.by_owner[owner as usize];
+        let now_ms = clock::steady_ms();
         let before = hold.scope_at(now_ms);
         change(hold);
         if hold.scope_at(now_ms) < before {
@@ -171,7 +172,8 @@ impl Holds {
         if owners == 0 {
             return PauseScope::Nothing;
         }
-        let (now_ms, mut widest) = (clock::steady_ms(), PauseScope::Nothing);
+        let now_ms = clock::steady_ms();
+        let mut widest = PauseScope::Nothing;
         while let Some(hold) = self.by_owner.get(owners.trailing_zeros() as usize) {
             widest = widest.max(hold.scope_at(now_ms));
             owners &= owners - 1;

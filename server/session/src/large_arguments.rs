@@ -110,7 +110,8 @@ impl LargeArguments {
         if argument.len() < LARGE_ARGUMENT_BYTES {
             return None;
         }
-        let (next, len) = (self.next.load(Relaxed), self.arguments.len());
+        let next = self.next.load(Relaxed);
+        let len = self.arguments.len();
         let mut places = (next..len).chain(0..next);
         let index = places.find(|&index| std::ptr::eq(self.arguments[index].as_ref(), argument))?;
         self.next.store(index + 1, Relaxed);

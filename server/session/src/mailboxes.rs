@@ -99,7 +99,9 @@ impl Mailboxes {
 
     /// Makes the threads that are in use check their waiting clients.
     pub fn wake_all(&self) {
-        (0..self.in_use.load(Ordering::Relaxed)).for_each(|thread| self.post_to(thread, Mail::Wake));
+        for thread in 0..self.in_use.load(Ordering::Relaxed) {
+        self.post_to(thread, Mail::Wake);
+        }
     }
 
     /// Posts published messages to the threads of their subscribers.
@@ -113,7 +115,8 @@ impl Mailboxes {
 
     /// Like [`Mailboxes::deliver`], for a thread that holds no gate lock. No connection moves while `address` runs.
     pub fn address_and_deliver(&self, address: impl FnOnce(&mut Vec<Delivery>)) {
-        let (_no_moves, mut deliveries) = (self.moved.read(), Vec::new());
+        let _no_moves = self.moved.read();
+        let mut deliveries = Vec::new();
         address(&mut deliveries);
         self.deliver(deliveries);
     }
@@ -214,7 +217,8 @@ impl Moves<'_> {
 
 impl Drop for Moves<'_> {
     fn drop(&mut self) {
-        let (mut unread, mut kept) = (Vec::new(), Vec::new());
+        let mut unread = Vec::new();
+        let mut kept = Vec::new();
         self.source.take(&mut unread);
         for mut mail in unread {
             if let Mail::Deliver { delivery, served } = &mut mail {

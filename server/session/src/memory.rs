@@ -158,7 +158,8 @@ impl ClientMemory {
 
     /// Updates all connections of a thread, and the largest buffers of this second.
     pub fn count_all(&self, thread: usize, state: &mut IoState, now_ms: i64) {
-        let (mut input_max, mut output_max) = (0, 0);
+        let mut input_max = 0;
+        let mut output_max = 0;
         for (_, conn) in state.iter_mut() {
             self.count(thread, conn);
             let arriving_room = conn.large.as_ref().map_or(0, |large| large.arriving_bytes().1);

@@ -119,7 +119,8 @@ impl Output {
         if first.len() <= BLOCK_BYTES || self.sent < first.len() / 8 {
             return;
         }
-        let (reply, sent) = (mem::take(first), mem::take(&mut self.sent));
+        let reply = mem::take(first);
+        let sent = mem::take(&mut self.sent);
         self.pieces.pop_front();
         self.piece_bytes -= sent;
         reply[sent..]
@@ -171,7 +172,9 @@ impl Output {
     /// Appends whole blocks, and returns the rest. Requires: `tail` is empty.
     fn push_blocks<'b>(&mut self, bytes: &'b [u8]) -> &'b [u8] {
         let mut blocks = bytes.chunks_exact(BLOCK_BYTES);
-        blocks.by_ref().for_each(|block| self.push(Piece::Block(block.into())));
+        for block in blocks.by_ref() {
+        self.push(Piece::Block(block.into()));
+        }
         blocks.remainder()
     }
 
@@ -250,7 +253,8 @@ impl Output {
                 self.remove_sent(taken);
                 return Ok(written + taken);
             }
-            let (mut parts, mut count) = ([IoSlice::new(&[]); MAX_PARTS], 0);
+            let mut parts = [IoSlice::new(&[]); MAX_PARTS];
+            let mut count = 0;
             for (slice, part) in parts.iter_mut().zip(self.parts()) {
                 *slice = IoSlice::new(&part[..part.len().min(left)]);
                 left -= slice.len();

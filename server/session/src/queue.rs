@@ -201,7 +201,8 @@ impl Multi {
         if self.memory_bytes() > KEPT_BYTES {
             return;
         }
-        let (mut queue, mut places) = (std::mem::take(&mut self.queue), std::mem::take(&mut self.places));
+        let mut queue = std::mem::take(&mut self.queue);
+        let mut places = std::mem::take(&mut self.places);
         queue.clear();
         places.clear();
         *self = Multi { queue, places, ..Multi::default() };

@@ -59,7 +59,8 @@ impl<'a> View<'a> {
     /// Appends the client's CLIENT LIST line. Depending on `identity`, it has Valkey's fields or exactly Redis 7.2's,
     /// because older clients reject unknown fields.
     pub fn append_line(&self, now_ms: i64, identity: Identity, out: &mut String) {
-        let (s, held) = (self.session, &self.held);
+        let s = self.session;
+        let held = &self.held;
         let is_valkey = identity == Identity::Valkey;
         let multi = s.multi.as_ref().map_or(-1, |multi| multi.queue().len() as i64);
         let subscribed =

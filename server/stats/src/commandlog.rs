@@ -62,7 +62,8 @@ impl CommandLog {
             return;
         }
         let args = trimmed(settings, argv, &secrets::of(command, argv));
-        let (peer, name) = (peer.to_owned(), name.to_owned());
+        let peer = peer.to_owned();
+        let name = name.to_owned();
         let mut log = self.0[kind as usize].lock();
         let id = log.next_id;
         log.next_id += 1;
@@ -83,7 +84,8 @@ impl CommandLog {
 
 /// Returns the arguments of an entry: without secrets, and limited in number and length.
 fn trimmed(settings: &Settings, argv: Argv<'_>, secrets: &[usize]) -> Vec<Vec<u8>> {
-    let (args_max, bytes_max) = (settings.slowlog_entry_max_args, settings.slowlog_entry_max_arg_bytes);
+    let args_max = settings.slowlog_entry_max_args;
+    let bytes_max = settings.slowlog_entry_max_arg_bytes;
     let kept = if argv.len() > args_max { args_max - 1 } else { argv.len() };
     let shown = |at| if secrets.contains(&at) { secrets::REDACTED } else { argv.get(at) };
     let mut args: Vec<Vec<u8>> = (0..kept).map(|at| truncated(shown(at), bytes_max)).collect();

@@ -90,7 +90,8 @@ pub struct Distribution {
 
 impl Distribution {
     pub fn of<'a>(histograms: impl Iterator<Item = &'a Histogram>) -> Distribution {
-        let (histograms, mut counts) = (Vec::from_iter(histograms), Vec::new());
+        let histograms = Vec::from_iter(histograms);
+        let mut counts = Vec::new();
         for (group, first) in (0..BUCKETS).step_by(PER_GROUP).enumerate() {
             let mut used = histograms.iter().filter_map(|histogram| histogram.groups[group].get()).peekable();
             if used.peek().is_none() {
@@ -123,7 +124,8 @@ impl Distribution {
     /// power of two belongs, so its time is the longest one in this bucket.
     pub fn all_doublings(&self) -> Vec<(u64, u64)> {
         let mut rows = Vec::new();
-        let (mut calls, mut counts) = (0, self.counts.iter().peekable());
+        let mut calls = 0;
+        let mut counts = self.counts.iter().peekable();
         for nanos in (10..=MAX_NANOS.ilog2() + 1).map(|power| 1u64 << power) {
             // The last power of two is above the maximum, so it has no bucket. Its row includes all calls.
             let (last_bucket, longest) = if nanos > MAX_NANOS {

@@ -67,7 +67,8 @@ impl Recording {
     /// Returns the recording's duration, and the CPU time that the process used during it.
     pub fn elapsed(&self, now_ms: i64) -> (i64, CpuSeconds) {
         let (end_ms, cpu) = self.end.unwrap_or_else(|| (now_ms, cpu_of_process()));
-        let (system, user) = (cpu.system - self.cpu_at_start.system, cpu.user - self.cpu_at_start.user);
+        let system = cpu.system - self.cpu_at_start.system;
+        let user = cpu.user - self.cpu_at_start.user;
         ((end_ms - self.started_ms).max(0), CpuSeconds { system, user })
     }
 

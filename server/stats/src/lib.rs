@@ -149,7 +149,9 @@ impl ThreadStats {
     fn reset(&self) {
         for command in &self.commands {
             Counter::reset_all(&[&command.calls, &command.nanos, &command.rejected, &command.failed]);
-            command.times.get().into_iter().for_each(Histogram::reset);
+            if let Some(times) = command.times.get() {
+            times.reset();
+            }
         }
         Counter::reset_all(&[&self.processed, &self.hits, &self.misses, &self.expired, &self.error_replies]);
         Counter::reset_all(&[&self.connections, &self.reads, &self.writes]);

@@ -56,8 +56,12 @@ impl Dataset {
             }
             Change::Leaving => {
                 let Some(side) = slot.side() else { return };
-                side.watched.iter().for_each(|(key, _)| self.watches.touch(side, key));
-                side.blocked.iter().for_each(|(key, _)| self.tell_waiters(side, db, key));
+                for (key, _) in side.watched.iter() {
+                self.watches.touch(side, key);
+                }
+                for (key, _) in side.blocked.iter() {
+                self.tell_waiters(side, db, key);
+                }
                 for key in side.tracked.keys().map(Box::<[u8]>::from).collect::<Vec<_>>() {
                     self.tracking.changed(slot, &key, false, &mut effects.tracked);
                 }
@@ -68,7 +72,9 @@ impl Dataset {
                     Change::Filled { now_ms } => slot.get(key).is_some_and(|entry| !entry.is_expired(now_ms)),
                     _ => slot.get(key).is_some(),
                 };
-                side.watched.iter().filter(is_changed).for_each(|(key, _)| self.watches.touch(side, key));
+                for (key, _) in side.watched.iter().filter(is_changed) {
+                self.watches.touch(side, key);
+                }
                 effects.ready.extend(side.blocked.iter().filter(is_changed).map(|(key, _)| (db, key.into())));
             }
         }
@@ -114,7 +120,9 @@ impl Dataset {
     /// write to their keys.
     fn record_dataset(&self, sole: &SoleAccess<'_>, change: Change<'_>) {
         let mut effects = Effects::default();
-        self.keyspace.dbs().iter().for_each(|db| self.record_database(sole, db, change, &mut effects));
+        for db in self.keyspace.dbs().iter() {
+        self.record_database(sole, db, change, &mut effects);
+        }
         self.send_invalidations(&mut effects.tracked);
     }
 

@@ -174,9 +174,15 @@ impl Commits {
     /// Begins a term as master. All existing data starts out uncommitted, because other in-sync members may lack writes
     /// from this node's files or former master.
     pub fn begin_term(&self, _: ExclusiveProof<'_>, log: &WriteLog) {
-        self.by_slot.get().into_iter().flatten().for_each(|offset| offset.store(0, Relaxed));
-        [&self.all_slots, &self.began_at].into_iter().for_each(|offset| offset.store(log.end(), Relaxed));
-        [&self.committed, &self.replicated].into_iter().for_each(|offset| offset.store(0, SeqCst));
+        if let Some(offsets) = self.by_slot.get() {
+        for offset in offsets.iter() {
+        offset.store(0, Relaxed);
+        }
+        }
+        self.all_slots.store(log.end(), Relaxed);
+        self.began_at.store(log.end(), Relaxed);
+        self.committed.store(0, SeqCst);
+        self.replicated.store(0, SeqCst);
     }
 
     /// Ends the term as master. The outcome of pending writes becomes unknown.

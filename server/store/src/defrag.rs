@@ -83,7 +83,8 @@ impl Defrag {
     /// Continues the pass for a short time.
     pub fn step(&self, keyspace: &Keyspace, settings: &Settings) -> Progress {
         let is_sparse: IsSparse = if settings.defrag_always { |_| true } else { memory::is_in_sparse_page };
-        let (blocks, mut tally) = (settings.defrag_step_blocks.min(MAX_STEP_BLOCKS), Tally::default());
+        let blocks = settings.defrag_step_blocks.min(MAX_STEP_BLOCKS);
+        let mut tally = Tally::default();
         let mut pass = self.pass.lock();
         let Some(running) = &mut *pass else { return Progress::Complete };
         let progress = running.step(keyspace, is_sparse, blocks, &mut tally);

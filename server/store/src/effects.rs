@@ -295,7 +295,9 @@ impl Effects {
     #[cold]
     fn ends_with_follow_up(&self, db: usize, head: &[&[u8]]) -> bool {
         let mut encoded = Vec::new();
-        head.iter().for_each(|arg| Reply::new(&mut encoded, Resp::V2).bulk(arg));
+        for arg in head {
+        Reply::new(&mut encoded, Resp::V2).bulk(arg);
+        }
         let args = self.stream[self.follow_up.clone()].splitn(2, |&b| b == b'\n').nth(1);
         self.follow_up.end == self.stream.len()
             && self.parts.is_empty()

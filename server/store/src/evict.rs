@@ -160,7 +160,9 @@ impl Eviction {
 
     /// Resets the counters, for CONFIG RESETSTAT.
     pub fn reset(&self) {
-        self.evictors.iter().for_each(|evictor| evictor.evicted.store(0, Relaxed));
+        for evictor in self.evictors.iter() {
+        evictor.evicted.store(0, Relaxed);
+        }
         self.exceeded_since.store(0, Relaxed);
         self.exceeded_micros.store(0, Relaxed);
     }

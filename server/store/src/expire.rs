@@ -74,7 +74,9 @@ fn run_while_useful(
     is_enough: impl Fn(usize, usize) -> bool,
     mut step: impl FnMut() -> Option<Step>,
 ) -> End {
-    let (mut steps, mut met, mut expired) = (0, 0, 0);
+    let mut steps = 0;
+    let mut met = 0;
+    let mut expired = 0;
     while let Some(step) = step() {
         (steps, met, expired) = (steps + 1, met + step.met, expired + step.expired);
         let are_at_most = |percent: usize| expired * 100 <= met * percent;
@@ -219,14 +221,17 @@ impl Dataset {
     /// Removes expired hash fields, beginning with the hash that has the earliest expiry. Returns true if `length` was too
     /// short.
     fn expire_fields(&self, now_ms: i64, length: Duration) -> bool {
-        let (mut cycle, effects) = (FieldCycle::begin(&self.keyspace, now_ms), &mut Effects::default());
+        let mut cycle = FieldCycle::begin(&self.keyspace, now_ms);
+        let effects = &mut Effects::default();
         let budget = TimeBudget::starting_now(length, self.gate.threads());
         while !cycle.is_done() {
             if !budget.allows_step() {
                 return true;
             }
             let step = self.expiry_step(now_ms, |now_ms| {
-                let (mut hashes, mut fields, mut has_room) = (0, 0, true);
+                let mut hashes = 0;
+                let mut fields = 0;
+                let mut has_room = true;
                 for _ in 0..STEP {
                     cycle.step(&self.keyspace, now_ms, |slot, key| {
                         hashes += 1;

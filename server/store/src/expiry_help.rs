@@ -74,8 +74,10 @@ impl ExpiryHelper {
         if !data.may_expire_now() || data.config.switches.expiry_paused.load(Relaxed) || data.busy.is_any() {
             return 0;
         }
-        let (now_ms, effects) = (data.batch_clocks.earliest(&data.gate, now_ms), &mut Effects::default());
-        let (mut dbs, mut keys) = (data.expiry_backlog.dbs.lock().clone(), 0);
+        let now_ms = data.batch_clocks.earliest(&data.gate, now_ms);
+        let effects = &mut Effects::default();
+        let mut dbs = data.expiry_backlog.dbs.lock().clone();
+        let mut keys = 0;
         self.turns += 1;
         let first = self.turns.checked_rem(dbs.len()).unwrap_or(0);
         dbs.rotate_left(first);
@@ -98,7 +100,8 @@ impl ExpiryHelper {
         now_ms: i64,
         effects: &mut Effects,
     ) -> usize {
-        let (mut met, mut expired) = (0, 0);
+        let mut met = 0;
+        let mut expired = 0;
         let mut remove = |slot: &mut SlotGuard<'_>, key: &[u8]| data.remove_expired_key(slot, key, effects);
         while expired < owed && (met < SAMPLE_KEYS || expired * 100 > met * BACKLOG_PERCENT) {
             let Some(step) = self.cycle.probe(db, now_ms, STEP, &mut remove) else { break };
@@ -116,7 +119,8 @@ fn owed_for(changes: u64, took: Duration) -> usize {
 }
 
 fn remove_fields(data: &Dataset, owed: usize, now_ms: i64, effects: &mut Effects) {
-    let (mut cycle, mut fields) = (FieldCycle::begin(&data.keyspace, now_ms), 0);
+    let mut cycle = FieldCycle::begin(&data.keyspace, now_ms);
+    let mut fields = 0;
     while fields < owed && !cycle.is_done() {
         cycle.step(&data.keyspace, now_ms, |slot, key| {
             fields += data.expire_some_fields(slot, key, now_ms, effects).max(1);

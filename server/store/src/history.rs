@@ -181,7 +181,8 @@ impl Dataset {
     }
 
     pub fn lineage(&self, has_keys: bool) -> Lineage {
-        let (mut lineage, is_provisional) = (self.history.past.lock().clone(), self.history.is_provisional());
+        let mut lineage = self.history.past.lock().clone();
+        let is_provisional = self.history.is_provisional();
         if self.log.is_active() || self.is_replica() {
             lineage.push(Term { is_provisional, ..Term::new(self.history.ids().replid, self.log.end()) });
         }

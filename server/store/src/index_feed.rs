@@ -93,7 +93,8 @@ impl Dataset {
     /// Requires: no other thread runs a write or begins a snapshot.
     pub fn merge_indexes(&self, catalog: Catalog) -> Catalog {
         // The keys that a load adds are not recorded as changes.
-        let (is_loading, has_keys) = (self.loading.is_alone(), !self.keyspace.dbs()[0].is_empty());
+        let is_loading = self.loading.is_alone();
+        let has_keys = !self.keyspace.dbs()[0].is_empty();
         self.indexes.merge(catalog.clone(), |definition, earlier| {
             let skips = earlier.map_or(definition.skips_initial_scan(), |earlier| {
                 catalog.skips_scan(definition.name(), earlier.definition.field_count())
@@ -272,7 +273,8 @@ impl Dataset {
         let first = |from| index.queue.lock().first_stale(from, mark, is_wanted);
         let mut from = first(from)?.0.index();
         self.beside_commands(access, || {
-            let (now_ms, mut bytes) = (data_clock::now_ms(), 0);
+            let now_ms = data_clock::now_ms();
+            let mut bytes = 0;
             for _ in 0..STEP_KEYS {
                 // A key stays stale until it is in the queue, so that no search misses it meanwhile.
                 let Some((slot, key)) = first(from).filter(|_| bytes < STEP_BYTES) else { break };
@@ -302,7 +304,9 @@ impl Dataset {
     fn scan_step(&self, index: &LiveIndex, now_ms: i64) {
         let (census, mut position, mut visited) =
             (self.keyspace.dbs()[0].keys_census(), *index.scan.lock(), 0);
-        let (set, start, mut bytes) = (self.indexes.current(), position, 0);
+        let set = self.indexes.current();
+        let start = position;
+        let mut bytes = 0;
         self.indexes.scan_steps.fetch_add(1, Relaxed);
         let goes_along = |other: &&Arc<LiveIndex>| {
             !index.is_new && !other.is_new && !std::ptr::eq(index, &***other) && *other.scan.lock() == start
@@ -365,7 +369,8 @@ impl Dataset {
         is_late: &dyn Fn() -> bool,
     ) -> Option<u64> {
         let mark = if let Access::Transaction { mark } = access { mark } else { stale_mark() };
-        let (now_ms, mut stale_from) = (data_clock::now_ms(), Some(0));
+        let now_ms = data_clock::now_ms();
+        let mut stale_from = Some(0);
         let feed = if fields == Fields::All { Dataset::feed_index } else { Dataset::feed_expired };
         let mut feed_stale = || {
             stale_from = stale_from.and_then(|from| self.feed_stale(index, access, (from, mark), is_wanted));

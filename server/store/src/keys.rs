@@ -386,7 +386,9 @@ impl<'a> Keys<'a> {
         }
         self.note_write(db, &key);
         let writes = self.effects.writes.iter_mut().rev().take_while(|write| write.key == key);
-        writes.for_each(|write| write.keeps_access = true);
+        for write in writes {
+        write.keeps_access = true;
+        }
         self.slot_in(db, &key).insert_entry(entry);
     }
 

@@ -69,7 +69,9 @@ impl Dataset {
         }
         // A line feed separates the key from the field.
         if wanted.contains(Classes::SUBKEYSPACE_ITEM) && !key.contains(&b'\n') {
-            fields.iter().for_each(|field| send("subkeyspaceitem", &[key, b"\n", field], &[event]));
+            for field in fields {
+            send("subkeyspaceitem", &[key, b"\n", field], &[event]);
+            }
         }
         if wanted.contains(Classes::SUBKEYSPACE_EVENT) {
             send("subkeyspaceevent", &[event, b"|", key], &[&list]);

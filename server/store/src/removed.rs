@@ -175,7 +175,8 @@ impl Dataset {
         names: &[&[u8]],
         effects: &mut Effects,
     ) {
-        let (db, notify) = (slot.db_index(), self.config.settings().notify);
+        let db = slot.db_index();
+        let notify = self.config.settings().notify;
         self.record_change(slot, Change::Key(key, ChangeKind::Removed), effects);
         let (class, event) =
             if of == Type::Set { (Classes::SET, "sexpired") } else { (Classes::HASH, "hexpired") };

@@ -72,7 +72,8 @@ fn evict_for_ceiling(
     now_ms: i64,
     changes: &mut Invalidations,
 ) -> u64 {
-    let (mut used_bytes, mut tolerated_bytes) = (data.counted_bytes(), ceiling_bytes);
+    let mut used_bytes = data.counted_bytes();
+    let mut tolerated_bytes = ceiling_bytes;
     for _ in 0..MAX_SLICES {
         if used_bytes <= tolerated_bytes {
             break;

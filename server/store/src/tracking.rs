@@ -199,7 +199,8 @@ impl Tracking {
     /// Builds the messages for clients that have read the changed keys. `no_loop` is the writer, if it has opted out of
     /// its own changes.
     fn address(&self, changes: &Invalidations, no_loop: Option<u64>) -> Vec<Addressed> {
-        let (clients, mut messages) = (self.clients.read(), Vec::new());
+        let clients = self.clients.read();
+        let mut messages = Vec::new();
         // Entries for the same key are adjacent, so their clients can share one message.
         for of_key in changes.invalidated.chunk_by(|(_, a, _), (_, b, _)| Arc::ptr_eq(a, b)) {
             let mut message = None;

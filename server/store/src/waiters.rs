@@ -269,7 +269,8 @@ impl Dataset {
         let error = ReplyError::fixed(
             "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)",
         );
-        let (stats, settings) = (self.waiter_stats(), self.settings());
+        let stats = self.waiter_stats();
+        let settings = self.settings();
         let are_routed = settings.cluster_enabled && settings.identity == Identity::Valkey;
         let proof = ExclusiveProof::of(&exclusive);
         for state in exclusive.threads() {

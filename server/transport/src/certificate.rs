@@ -283,7 +283,8 @@ fn has_strict_frame(der: &[u8]) -> bool {
 
 impl Extensions {
     fn of(all: &[X509Extension<'_>]) -> Extensions {
-        let (mut extensions, mut seen) = (Extensions::default(), Vec::new());
+        let mut extensions = Extensions::default();
+        let mut seen = Vec::new();
         for extension in all {
             let oid = dotted(&extension.oid);
             let Some((known, syntax)) = CHECKED.iter().find(|(known, _)| *known == oid) else {

@@ -112,7 +112,9 @@ impl Trusted {
             let pinned = self.certificates.iter().find(|trusted| trusted.der == peer.der);
             return pinned.map(|pinned| vec![pinned]).ok_or(CertificateError::UnknownIssuer);
         }
-        let (mut chain, mut last, mut is_trusted) = (vec![peer], peer, false);
+        let mut chain = vec![peer];
+        let mut last = peer;
+        let mut is_trusted = false;
         while chain.len() < LENGTH_MAX {
             if let Some(issuer) = self.issuer(last, now) {
                 chain.push(issuer);
@@ -165,7 +167,8 @@ fn is_usable(issuer: &Certificate, now: i64) -> bool {
 
 /// Checks that `chain[at]` is valid for its position. The peer's certificate is at index 0.
 fn check_use(chain: &[&Certificate], at: usize, purpose: Purpose, now: i64) -> Result<(), Flaw> {
-    let (certificate, is_of_peer) = (chain[at], at == 0);
+    let certificate = chain[at];
+    let is_of_peer = at == 0;
     if now > *certificate.validity.end() {
         return Err(Flaw::Expired);
     }

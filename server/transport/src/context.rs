@@ -345,7 +345,8 @@ impl Base {
     ) -> Result<ServerConfig, TlsError> {
         let builder = ServerConfig::builder_with_provider(self.provider(&key_exchange::OF_SERVER));
         let builder = builder.with_protocol_versions(&self.versions)?;
-        let (trusted, is_mandatory) = (Some(self.trusted.clone()), client_auth == ClientAuth::Required);
+        let trusted = Some(self.trusted.clone());
+        let is_mandatory = client_auth == ClientAuth::Required;
         let builder = builder.with_client_cert_verifier(match client_auth {
             ClientAuth::No => Arc::new(NoClientAuth),
             _ => Arc::new(PeerVerifier { trusted, is_mandatory, expected }),

@@ -43,8 +43,8 @@ pub(crate) fn pkcs8(der: &[u8], password: &str) -> Result<Vec<u8>, DecryptError>
             let (salt, rounds) = algorithm.parameters.ok_or(DecryptError::Damaged)?.sequence(|fields| {
                 der::Result::Ok((<&OctetStringRef>::decode(fields)?.as_bytes(), u32::decode(fields)?))
             })?;
-            let (key, iv) =
-                (pkcs12_bytes(password, salt, rounds, 1), pkcs12_bytes(password, salt, rounds, 2));
+            let key = pkcs12_bytes(password, salt, rounds, 1);
+            let iv = pkcs12_bytes(password, salt, rounds, 2);
             decrypt::<des::TdesEde3>(&key, &iv[..8], data.as_bytes())
         }
         _ => Err(DecryptError::Cipher),

@@ -52,7 +52,8 @@ impl ExpectedName {
 /// Whether a certificate's `name` matches `expected`. As in OpenSSL, `*` matches exactly one label, and must be
 /// followed by at least two more.
 fn covers(name: &str, expected: &str) -> bool {
-    let (name, expected) = (name.to_ascii_lowercase(), expected.to_ascii_lowercase());
+    let name = name.to_ascii_lowercase();
+    let expected = expected.to_ascii_lowercase();
     match expected.split_once('.') {
         Some(("", parent)) => !parent.is_empty() && name.ends_with(&expected) && !name.contains('\0'),
         Some((_, parent)) if parent.contains('.') && name.strip_prefix("*.") == Some(parent) => true,

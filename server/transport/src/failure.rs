@@ -70,7 +70,8 @@ fn of_incompatible_peer(reason: &PeerIncompatible) -> String {
 
 /// Returns the name of a variant as words, without its fields: `BadRecordMac` becomes `bad record mac`.
 fn words(variant: &impl Debug) -> String {
-    let (mut text, mut follows_lowercase) = (String::new(), false);
+    let mut text = String::new();
+    let mut follows_lowercase = false;
     for letter in format!("{variant:?}").chars().take_while(char::is_ascii_alphanumeric) {
         if follows_lowercase && letter.is_ascii_uppercase() {
             text.push(' ');

@@ -23,7 +23,8 @@ pub(crate) type Groups = Vec<&'static dyn SupportedKxGroup>;
 /// Parses `tls-groups`, an OpenSSL group list. Also returns the unsupported names, except those marked optional with
 /// `?`.
 pub(crate) fn parse(list: &str) -> (Groups, Vec<&str>) {
-    let (mut chosen, mut unsupported) = (Vec::new(), Vec::new());
+    let mut chosen = Vec::new();
+    let mut unsupported = Vec::new();
     for item in list.split([':', '/']).map(str::trim) {
         let name = item.trim_start_matches(['?', '*', '-']).to_ascii_lowercase();
         let marks = &item[..item.len() - name.len()];

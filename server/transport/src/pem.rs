@@ -38,7 +38,8 @@ pub(crate) fn sections(file: &[u8], is_wanted: impl Fn(&str) -> bool) -> Result<
 
 fn section<'a>(label: &str, lines: &mut impl Iterator<Item = &'a str>) -> Result<Section, PemError> {
     let end = format!("-----END {label}-----");
-    let (mut encryption, mut base64) = (None, String::new());
+    let mut encryption = None;
+    let mut base64 = String::new();
     for line in lines {
         if line.starts_with(&end) {
             let der = Base64::decode_vec(&base64).map_err(|_| PemError::NotBase64(label.to_owned()))?;

@@ -114,7 +114,8 @@ fn address_range(value: &Any<'_>, address_bytes: usize) -> Option<Range> {
         let mut address = [0; 16];
         address[..bytes.len()].copy_from_slice(bytes);
         let length = (bytes.len() as u32 * 8).saturating_sub(u32::from(*unused));
-        let (address, rest) = (u128::from_be_bytes(address), u128::MAX.checked_shr(length).unwrap_or(0));
+        let address = u128::from_be_bytes(address);
+        let rest = u128::MAX.checked_shr(length).unwrap_or(0);
         Some(address & !rest..=address | rest)
     };
     if value.tag() == Tag::BitString {

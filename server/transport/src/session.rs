@@ -75,7 +75,9 @@ impl TlsSession {
     }
 
     fn new(connection: Connection) -> TlsSession {
-        let (incoming, decrypted, unsent) = (Vec::new(), Vec::new(), Vec::new());
+        let incoming = Vec::new();
+        let decrypted = Vec::new();
+        let unsent = Vec::new();
         TlsSession { connection, incoming, decrypted, unsent, is_ended: false, has_failed: false }
     }
 
@@ -135,8 +137,8 @@ impl TlsSession {
 
     /// Reads from the socket once. This may yield no plaintext, if the record is incomplete.
     fn receive(&mut self, socket: &mut (impl Read + Write), buf: &mut [u8]) -> io::Result<Received> {
-        let (mut encrypted, kept) =
-            (BUFFERS.with_borrow_mut(|(first, _)| std::mem::take(first)), self.incoming.len());
+        let mut encrypted = BUFFERS.with_borrow_mut(|(first, _)| std::mem::take(first));
+        let kept = self.incoming.len();
         if encrypted.len() < kept + READ_BYTES {
             encrypted.resize(kept + READ_BYTES, 0);
         }
@@ -350,7 +352,8 @@ impl Transfer<'_> {
             Outgoing::Data(data) => Some(data),
             Outgoing::End => None,
         };
-        let (at, len) = (self.to_send.len(), data.map_or(0, <[u8]>::len));
+        let at = self.to_send.len();
+        let len = data.map_or(0, <[u8]>::len);
         self.to_send.resize(at + len + OVERHEAD_BYTES, 0);
         let room = &mut self.to_send[at..];
         let written = match data {

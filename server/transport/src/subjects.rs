@@ -160,7 +160,8 @@ impl Name {
 
 /// Whether `host` equals `base`, or is a subdomain of a `base` that starts with a dot.
 fn is_at(host: &str, base: &str) -> bool {
-    let (host, base) = (host.to_ascii_lowercase(), base.to_ascii_lowercase());
+    let host = host.to_ascii_lowercase();
+    let base = base.to_ascii_lowercase();
     if base.starts_with('.') { host.ends_with(&base) } else { host == base }
 }
 

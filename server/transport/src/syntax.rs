@@ -100,7 +100,8 @@ impl Syntax {
     }
 
     fn allows_content(&self, value: &Any<'_>) -> bool {
-        let (bytes, has_parts) = (value.data, value.header.is_constructed());
+        let bytes = value.data;
+        let has_parts = value.header.is_constructed();
         match self {
             Anything | Tagged(_) => true,
             Boolean | Integer | BitString | Null | Oid if has_parts => false,

@@ -141,7 +141,8 @@ impl Connection<'_> {
     /// Applies protected mode and the TLS requirements. Runs on every request, so that configuration changes affect
     /// existing connections.
     fn admit(&self, path: &str) -> Result<(), Refusal> {
-        let (settings, acl) = (self.shared.server.settings(), &self.shared.server.acl);
+        let settings = self.shared.server.settings();
+        let acl = &self.shared.server.acl;
         if !self.peer.ip().to_canonical().is_loopback() && access::is_protected(&settings, acl) {
             return Err(Refusal::ProtectedMode);
         }

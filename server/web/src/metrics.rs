@@ -44,7 +44,8 @@ pub(crate) async fn figures(server: &Arc<Server>, request: &Request) -> Result<R
 /// machines are locked while their files are synced, and probes must not wait for that.
 async fn show(server: &Arc<Server>, view: impl FnOnce(&Figures) -> Response + Send + 'static) -> Response {
     static TURN: Mutex<()> = Mutex::const_new(());
-    let (turn, server) = (TURN.lock().await, server.clone());
+    let turn = TURN.lock().await;
+    let server = server.clone();
     let shown = tokio::task::spawn_blocking(move || {
         let _turn = turn;
         view(&Figures::of(&server))

@@ -34,7 +34,8 @@ pub fn start_if_needed(server: &Arc<Server>) -> io::Result<()> {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     builder.enable_all().thread_name("http-wait").max_blocking_threads(BLOCKING_THREADS_MAX);
     builder.thread_keep_alive(BLOCKING_THREAD_IDLE_TIME);
-    let (runtime, server) = (builder.build()?, server.clone());
+    let runtime = builder.build()?;
+    let server = server.clone();
     std::thread::Builder::new()
         .name("http".into())
         .spawn(move || runtime.block_on(accept_forever(server)))?;

@@ -22,12 +22,12 @@ const LABEL_BYTES_MAX: usize = 256;
 
 /// Renders a group of metrics.
 pub(crate) fn text_of(figures: &impl Group) -> String {
-    let mut metrics = Metrics::default();
-    figures.show(&mut metrics);
+    let mut writer = Metrics::default();
+    figures.show(&mut writer);
     let (name, help) = OMITTED_METRIC;
-    let omitted = metrics.omitted;
-    metrics.family(name.into(), MetricKind::Gauge, help).sample("", "", omitted);
-    metrics.families.iter().map(|family| family.text.as_str()).collect::<Vec<_>>().concat()
+    let omitted = writer.omitted;
+    writer.family(name.into(), MetricKind::Gauge, help).sample("", "", omitted);
+    writer.families.iter().map(|family| family.text.as_str()).collect::<Vec<_>>().concat()
 }
 
 #[derive(Default)]

@@ -609,10 +609,12 @@ impl Tail {
 
     /// Appends as many bytes as fit in one chunk, and returns the count.
     fn push_piece(&mut self, bytes: &[u8]) -> usize {
-        let (start, chunk_bytes) = (self.end, self.chunk_bytes as usize);
+        let start = self.end;
+        let chunk_bytes = self.chunk_bytes as usize;
         match self.chunks.back_mut() {
             Some(Chunk { bytes: Bytes::Own(own), .. }) if own.len() < chunk_bytes => {
-                let (len, room_before) = (chunk_bytes.min(own.len() + bytes.len()), own.capacity());
+                let len = chunk_bytes.min(own.len() + bytes.len());
+                let room_before = own.capacity();
                 let piece = &bytes[..len - own.len()];
                 if len > room_before {
                     own.reserve_exact((2 * room_before).min(chunk_bytes).max(len) - own.len());
@@ -685,7 +687,8 @@ impl Tail {
     /// part that belongs to the backlog is copied. Otherwise, a large value would stay in memory after its deletion.
     fn release_shared(&mut self, needed: u64) {
         let Some(chunk) = self.chunks.front() else { return };
-        let (bytes, end) = (chunk.bytes.as_slice(), chunk.end());
+        let bytes = chunk.bytes.as_slice();
+        let end = chunk.end();
         let is_due = matches!(chunk.bytes, Bytes::Shared(_)) && end <= needed;
         if !is_due || bytes.len() as u64 <= self.backlog_bytes {
             return;

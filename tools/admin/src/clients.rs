@@ -95,7 +95,8 @@ struct Line<'a> {
 impl Line<'_> {
     /// Parses the options that precede the server command. Invalid options are passed on for the client to report.
     fn read(command: &Command, args: Vec<OsString>) -> Line<'_> {
-        let (mut line, mut rest) = (Line::default(), args.into_iter().peekable());
+        let mut line = Line::default();
+        let mut rest = args.into_iter().peekable();
         // The words after --eval are keys, such as `visits:42`.
         let mut has_script = false;
         while let Some(word) = rest.next() {
@@ -110,7 +111,8 @@ impl Line<'_> {
                 continue;
             }
             let mut parts = word.as_bytes().splitn(2, |&byte| byte == b'=').map(OsStr::from_bytes);
-            let (name, attached) = (parts.next().unwrap_or_default().to_string_lossy(), parts.next());
+            let name = parts.next().unwrap_or_default().to_string_lossy();
+            let attached = parts.next();
             let option = command.get_arguments().find(|arg| match name.strip_prefix("--") {
                 Some(long) => arg.get_long_and_visible_aliases().is_some_and(|names| names.contains(&long)),
                 None => arg.get_short().is_some_and(|short| name[1..].chars().eq([short])),

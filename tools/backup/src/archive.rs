@@ -152,7 +152,8 @@ impl RdbFile {
 
     fn open(location: &Location) -> Result<RdbFile, Error> {
         let file = location.open().map_err(|error| location.error("read", error))?;
-        let (path, bytes) = (location.path.clone(), file.bytes);
+        let path = location.path.clone();
+        let bytes = file.bytes;
         Ok(RdbFile {
             path,
             bytes,

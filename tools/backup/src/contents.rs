@@ -95,7 +95,8 @@ impl Contents {
         selection: &Selection,
         bar: &ProgressBar,
     ) -> Result<(), Error> {
-        let (mut input, mut keys) = (Hashing { inner: file.whole(), hash: Context::new(&SHA256), bar }, 0);
+        let mut input = Hashing { inner: file.whole(), hash: Context::new(&SHA256), bar };
+        let mut keys = 0;
         self.large.push(Vec::new());
         let end = file.read(&mut input, |record| {
             match record {
@@ -213,7 +214,8 @@ pub(crate) fn library_name(code: &[u8]) -> Vec<u8> {
 /// empty.
 pub fn check_value(file: &RdbFile, Key { raw, .. }: &Key<'_>) -> Result<Option<Footprint>, ReadError> {
     raw.check(|error| {
-        let (key, offset) = (printable(&raw.key), raw.range.start);
+        let key = printable(&raw.key);
+        let offset = raw.range.start;
         file.fault(format!("the value of '{key}' at offset {offset} is damaged ({error})")).into()
     })
 }

@@ -56,7 +56,9 @@ impl Layout {
         for node in view.nodes.iter_mut().filter(|node| node.is("myself")) {
             node.address = client.address().clone();
         }
-        auth.known_nodes.iter().for_each(|known| known.expect(&view));
+        if let Some(known) = &auth.known_nodes {
+        known.expect(&view);
+        }
         let masters = view.nodes.iter().filter(|node| !node.slots.is_empty());
         let mut shards: Vec<Shard> =
             masters.map(|node| Shard { master: node.address.clone(), slots: node.slots.clone() }).collect();

@@ -68,7 +68,8 @@ struct Properties<'v> {
 
 impl<'v> Properties<'v> {
     fn of(description: &'v Value) -> Properties<'v> {
-        let (mut all, mut lists) = (Properties::default(), vec![description]);
+        let mut all = Properties::default();
+        let mut lists = vec![description];
         while let Some(list) = lists.pop() {
             let mut items = list.items().iter().peekable();
             while let Some(name) = items.next().map(Value::text) {
@@ -109,7 +110,8 @@ impl<'v> Properties<'v> {
 pub fn definition(name: &[u8], info: &Value) -> Result<Definition, search::Error> {
     let counted =
         |head: Vec<u8>, words: Vec<Vec<u8>>| [vec![head, words.len().to_string().into()], words].concat();
-    let (index, mut words) = (Properties::of(info), vec![name.to_vec()]);
+    let index = Properties::of(info);
+    let mut words = vec![name.to_vec()];
     words.extend(index.options(OF_INDEX));
     for &(option, names) in LISTS {
         if let Some(list) = index.get(names) {

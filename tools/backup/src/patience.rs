@@ -52,7 +52,8 @@ pub(crate) struct Patience {
 
 impl Patience {
     pub(crate) fn new(limit_s: u32) -> Patience {
-        let (limit_ms, bar) = (u64::from(limit_s) * 1000, ProgressBar::hidden());
+        let limit_ms = u64::from(limit_s) * 1000;
+        let bar = ProgressBar::hidden();
         Patience { limit_ms, waited: None, shown: String::new(), bar }
     }
 

@@ -191,7 +191,8 @@ impl Series {
         }
         // Always hold the first and last, so that neither later collapses nor old, unacknowledged ones displace the one
         // that matters.
-        let (ends, mut held) = ([held.first().copied(), held.last().copied()], Vec::from_iter(held));
+        let ends = [held.first().copied(), held.last().copied()];
+        let mut held = Vec::from_iter(held);
         held.sort_by_key(|&at| Reverse((ends.contains(&Some(at)), size(&all[at].manifest.files), at)));
         held.into_iter().take(HELD_MAX).for_each(|at| self.0[at].is_held = true);
     }

@@ -16,7 +16,8 @@ pub(crate) fn run(all: &[Series], retention: Retention, consent: Consent) -> Res
     for series in all {
         for entry @ Entry { name, manifest, .. } in &series.0 {
             if series.has_outlived(entry, retention, now_ms) {
-                let (name, source) = (printable(name), printable(&manifest.source));
+                let name = printable(name);
+                let source = printable(&manifest.source);
                 print_line!("Deletes {name}, a backup of {source} from {}.", manifest.created());
                 old.push(entry);
             } else if let Some(remark) = series::remark(entry) {
@@ -34,7 +35,8 @@ pub(crate) fn run(all: &[Series], retention: Retention, consent: Consent) -> Res
     for entry in entries().filter(|entry| entry.is_held && !entry.files.contains_key(HELD)) {
         entry.location.mark(HELD)?;
     }
-    let (mut deleted, mut kept) = (0, entries().filter(|entry| entry.is_complete()).count());
+    let mut deleted = 0;
+    let mut kept = entries().filter(|entry| entry.is_complete()).count();
     aftermath::set("Some old backups may remain or be partly deleted. 'balas backup prune' deletes them.");
     let mut failures = Vec::new();
     for entry in old {

@@ -44,7 +44,8 @@ impl Node {
         if info.text("master_sync_in_progress") == "1" {
             return Err(Error::not_ready(&shard.master, "is syncing from its master"));
         }
-        let (slots, age) = (SlotSet::of(shard.slots.iter().copied()), Stopwatch::start());
+        let slots = SlotSet::of(shard.slots.iter().copied());
+        let age = Stopwatch::start();
         Ok(Node { reader, info, slots, begun: BTreeSet::new(), auth, age, evicted_keys: 0 })
     }
 
@@ -178,7 +179,8 @@ pub(crate) fn in_few_threads<T: Send, S: Default + Send>(
     abort: &Abort,
     work: impl Fn(&mut S, T) -> Result<(), Error> + Sync,
 ) -> Result<Vec<S>, Error> {
-    let (threads, items) = (items.len().min(THREADS_MAX), Mutex::new(items.into_iter()));
+    let threads = items.len().min(THREADS_MAX);
+    let items = Mutex::new(items.into_iter());
     let next = || items.lock().expect("no thread panics").next();
     common::parallel::in_parallel(0..threads, |_| {
         let mut state = S::default();

@@ -114,7 +114,8 @@ fn read_entry(name: &str, location: &Location, Listing { files, .. }: &Listing) 
     }
     let note = |error| note_unusable(location, &format!("its manifest cannot be read ({error})"));
     let Ok(manifest) = Manifest::parse(&manifest::text_in(location)?).map_err(note) else { return Ok(None) };
-    let (name, files) = (name.to_owned(), files.clone());
+    let name = name.to_owned();
+    let files = files.clone();
     let entry = Entry { name, location: location.clone(), manifest, files, is_held: false };
     if !entry.is_complete() {
         note_unusable(location, "a file is missing or has the wrong size");
@@ -150,7 +151,8 @@ fn describe(entries: &[(&Series, &Entry)]) -> String {
     let mut rows = Table::new(&Vec::from_iter(columns));
     for (series, Entry { name, manifest, .. }) in entries {
         let keys = manifest.keys().map_or("?".to_owned(), |keys| keys.to_string());
-        let (slots, size) = (manifest.slot_count.to_string(), table::bytes(manifest.bytes()));
+        let slots = manifest.slot_count.to_string();
+        let size = table::bytes(manifest.bytes());
         rows.row([
             name.clone(),
             manifest.created(),
@@ -188,7 +190,9 @@ pub(crate) fn to_verify(directory: &Location, name: Option<&str>) -> Result<Vec<
 fn announce(entry: &Entry) -> Location {
     let which = if entry.is_held { "latest good" } else { "latest" };
     print_error!("The {which} backup is {}.", printable(entry.location.path.display().to_string()));
-    remark(entry).inspect(|remark| print_error!("{remark}"));
+    if let Some(remark) = remark(entry) {
+    print_error!("{remark}");
+    }
     entry.location.clone()
 }
 

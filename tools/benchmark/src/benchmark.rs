@@ -94,7 +94,8 @@ struct Benchmark {
 
 impl Benchmark {
     fn run_built_in(&mut self) -> Result<(), Error> {
-        let (options, mut value_bytes) = (self.options.clone(), suite::value_bytes());
+        let options = self.options.clone();
+        let mut value_bytes = suite::value_bytes();
         loop {
             let value: Vec<u8> = value_bytes.by_ref().take(options.value_bytes).collect();
             for test in suite::select(options.tests.as_deref()) {
@@ -125,7 +126,8 @@ impl Benchmark {
             self.measure(options, request.clone(), &format!("Warming up {title}"))?;
         }
         let measurement = self.measure(self.options.clone(), request, &title)?;
-        let (options, masters) = (&*self.options, &self.topology.masters());
+        let options = &*self.options;
+        let masters = &self.topology.masters();
         print(Report { title: &title, payload_bytes, options, masters, measurement })
     }
 

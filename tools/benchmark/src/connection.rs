@@ -69,7 +69,8 @@ impl<'a> Connection<'a> {
     ) -> Result<Self, Error> {
         let stream = Stream::open(&node, load.options.auth.socket.tls.as_ref(), registry, token)
             .map_err(|error| unreachable_node(&node, error))?;
-        let (batch_bytes, replies) = (Cow::Borrowed(&load.batch_bytes[..]), Replies::default());
+        let batch_bytes = Cow::Borrowed(&load.batch_bytes[..]);
+        let replies = Replies::default();
         Ok(Connection { load, node, stream, state: State::Connecting, batch_bytes, unsent: 0..0, replies })
     }
 
@@ -79,7 +80,8 @@ impl<'a> Connection<'a> {
 
     /// Requires: the connection is ready.
     pub(crate) fn send(&mut self, batch: Batch, tag: Tag) -> Result<(), Error> {
-        let (template, requests) = (&self.load.template, batch.end - batch.start);
+        let template = &self.load.template;
+        let requests = batch.end - batch.start;
         self.unsent = 0..requests as usize * template.request().len();
         if template.has_placeholders() {
             template.fill(

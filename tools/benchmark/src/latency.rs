@@ -56,7 +56,8 @@ impl Latencies {
 
     /// Returns the latencies at 0, 50, 75, 87.5 percent and so on, each one once, and at 100 percent.
     pub(crate) fn by_percentile(&self) -> Vec<Step> {
-        let (mut steps, mut percent) = (Vec::new(), 0.0);
+        let mut steps = Vec::new();
+        let mut percent = 0.0;
         for step in self.cumulative() {
             if step.percent >= percent {
                 steps.push(Step { percent, ..step });

@@ -117,7 +117,8 @@ impl Default for Options {
 
 pub(crate) fn parse(args: Vec<OsString>) -> Result<Asked, Error> {
     let mut args = Arguments { rest: args.into_iter(), option: String::new() };
-    let (mut options, mut server) = (Options::default(), ServerOptions::default());
+    let mut options = Options::default();
+    let mut server = ServerOptions::default();
     let mut has_count = false;
     while let Some(arg) = args.rest.next() {
         if !arg.as_encoded_bytes().starts_with(b"-") {

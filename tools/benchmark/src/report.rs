@@ -69,7 +69,8 @@ impl Report<'_> {
         }
         for (number, master) in self.masters.iter().enumerate() {
             let Some(persistence) = &master.node.persistence else { continue };
-            let (save, appendonly) = (persistence.save.as_str(), &persistence.appendonly);
+            let save = persistence.save.as_str();
+            let appendonly = &persistence.appendonly;
             if self.options.is_cluster {
                 writeln!(f, "  node [{number}] configuration:")?;
                 writeln!(f, "    save: {}", if save.is_empty() { "NONE" } else { save })?;

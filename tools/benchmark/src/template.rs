@@ -41,7 +41,8 @@ impl Template {
         let find = |placeholder, is_wanted: bool| {
             if is_wanted { memmem::find_iter(&request, placeholder).collect() } else { Vec::new() }
         };
-        let (numbers, tags) = (find(RANDOM, keyspace.is_some()), find(TAG, is_cluster));
+        let numbers = find(RANDOM, keyspace.is_some());
+        let tags = find(TAG, is_cluster);
         Template { request, keyspace: keyspace.unwrap_or(0).clamp(1, MAX_KEYSPACE), numbers, tags }
     }
 

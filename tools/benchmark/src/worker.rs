@@ -223,7 +223,8 @@ impl<'a> Worker<'a> {
     fn follow_cluster(&mut self) -> Result<(), Error> {
         let options = &self.load.options;
         if let Some((node, text)) = self.refusal.take() {
-            let (now, is_down) = (clock::now(), text.starts_with(b"CLUSTERDOWN"));
+            let now = clock::now();
+            let is_down = text.starts_with(b"CLUSTERDOWN");
             let error = Error::Reply(Some(node.endpoint.clone()), text);
             let refused_for = now.duration_since(*self.refused_since.get_or_insert(now));
             if refused_for > options.stall_limit {

@@ -41,7 +41,9 @@ impl Workers {
         let (load, (sender, messages), mut starts) = (Arc::new(load), mpsc::channel(), Vec::new());
         let count = load.options.threads.clamp(1, load.options.clients);
         for first in 0..count {
-            let (load, topology, sender) = (load.clone(), topology.clone(), sender.clone());
+            let load = load.clone();
+            let topology = topology.clone();
+            let sender = sender.clone();
             let (start, started) = mpsc::channel();
             let body = move || {
                 let worker = Worker::new(&load, &topology, Share { first, step: count });
@@ -75,8 +77,10 @@ impl Workers {
         self.wait_until_connected()?;
         let mut previous = Sample::default();
         show(previous, previous)?;
-        let (began, mut latencies) = (clock::now(), Latencies::new(self.load.options.precision));
-        let (mut ended, mut running) = (began, self.starts.len());
+        let began = clock::now();
+        let mut latencies = Latencies::new(self.load.options.precision);
+        let mut ended = began;
+        let mut running = self.starts.len();
         for start in &self.starts {
             // If the thread has ended, its error is among the messages.
             let _ = start.send(());
@@ -124,7 +128,8 @@ impl Workers {
     /// Fails if no request has finished for a long time, and a server does not answer a PING either. So a command
     /// such as BLPOP can wait without a limit.
     fn check_progress(&mut self) -> Result<(), Error> {
-        let (options, finished) = (&self.load.options, self.load.tally().requests);
+        let options = &self.load.options;
+        let finished = self.load.tally().requests;
         let (known, since) = self.last_progress;
         if finished == known {
             if clock::now() - since < options.stall_limit {

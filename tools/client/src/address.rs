@@ -70,7 +70,8 @@ impl FromStr for Address {
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // The host can come from a server, or be a URL in the wrong place.
-        let (host, port) = (printable(secrets::hide(&self.host)), self.port);
+        let host = printable(secrets::hide(&self.host));
+        let port = self.port;
         if host.contains(':') { write!(f, "[{host}]:{port}") } else { write!(f, "{host}:{port}") }
     }
 }

@@ -86,7 +86,8 @@ impl Connection {
 
     /// Reads a reply within `limit`. Any preceding pushes count toward the limit.
     fn limited_reply(&mut self, limit: ReplyLimit) -> Result<Value, ClientError> {
-        let (deadline, mut bytes) = (clock::now() + limit.time, 0);
+        let deadline = clock::now() + limit.time;
+        let mut bytes = 0;
         loop {
             match self.decode()? {
                 Some(Value::Push(_)) => continue,

@@ -84,7 +84,8 @@ impl KnownNodes {
     pub fn expect(&self, view: &View) {
         let mut table = self.table();
         for node in view.members() {
-            let (bound, node_id) = (table.entry(node.address.clone()).or_default(), Some(node.id.clone()));
+            let bound = table.entry(node.address.clone()).or_default();
+            let node_id = Some(node.id.clone());
             if bound.node_id != node_id {
                 *bound = Identity { node_id, ..Identity::default() };
             }

@@ -79,7 +79,9 @@ impl Client {
     pub fn discover(address: &Address, auth: &Auth) -> Result<Client, ClientError> {
         Ok(Client::find(address, auth)?.unwrap_or_else(|other| {
             let (client, identity) = *other;
-            auth.known_nodes.iter().for_each(|known| known.replace(address, identity.clone()));
+            if let Some(known) = &auth.known_nodes {
+            known.replace(address, identity.clone());
+            }
             client
         }))
     }

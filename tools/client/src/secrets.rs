@@ -31,7 +31,8 @@ fn hide_in(text: String, secrets: &[(String, &str)]) -> String {
 /// redact unrelated text.
 fn secrets_of(arg: &str) -> Vec<(String, &'static str)> {
     let Some(start) = [arg.find(':'), arg.find("//")].into_iter().flatten().min() else { return Vec::new() };
-    let (rest, mut secrets) = (&arg[start..], Vec::new());
+    let rest = &arg[start..];
+    let mut secrets = Vec::new();
     let is_url = rest.starts_with("://");
     // `HOST:PORT@BUS-PORT` has no login.
     let has_only_ports = rest.bytes().all(|byte| byte.is_ascii_digit() || b":@".contains(&byte));

@@ -32,7 +32,8 @@ pub fn in_hints(message: String) -> String {
         ["backup", "change ", "check-", "cli ", "cluster ", "copy-indexes", "restore", "sentinel ", "--help"];
     let mut text = message.clone();
     for (at, word) in message.rmatch_indices("balas ") {
-        let (before, after) = (&message[..at], &message[at + word.len()..]);
+        let before = &message[..at];
+        let after = &message[at + word.len()..];
         if (before.ends_with('\'') || before.ends_with("run: "))
             && COMMANDS.iter().any(|command| after.starts_with(command))
         {

@@ -41,7 +41,8 @@ pub struct Blueprint<'a> {
 
 impl<'a> Blueprint<'a> {
     pub fn new(options: &'a Options) -> Result<Blueprint<'a>, Error> {
-        let (counts, mut servers) = (options.counts()?, options.directives()?);
+        let counts = options.counts()?;
+        let mut servers = options.directives()?;
         let record =
             Record { masters: counts.masters, settings: servers.list.iter().map(Directive::text).collect() };
         let notes = servers.list.iter().filter_map(|line| line.source.as_ref()?.0.warning()).collect();

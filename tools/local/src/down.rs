@@ -22,7 +22,8 @@ pub fn run(
     consent: Consent,
     interrupt: &Interrupt,
 ) -> Result<(), Error> {
-    let (path, orphans) = (resolved(dir), orphans(dir));
+    let path = resolved(dir);
+    let orphans = orphans(dir);
     let folder = if orphans.is_empty() && !removes {
         Some(DeploymentFolder::open(dir, deployment)?)
     } else {
@@ -76,7 +77,8 @@ pub fn loss_at_stop(client: &mut Client, keys: Keys) -> Option<Loss> {
 
 /// Plans the shutdown of all running nodes, including those that cannot be queried.
 fn plan_stop(folder: &DeploymentFolder) -> Plan {
-    let (auth, mut plan) = (folder.auth().unwrap_or_default(), Plan::default());
+    let auth = folder.auth().unwrap_or_default();
+    let mut plan = Plan::default();
     for node in folder.nodes.iter().filter(|node| process::pid_of(node).is_some()) {
         plan.steps.push(format!("Stop {}.", node.address()));
         if node.role != Role::Sentinel

@@ -152,7 +152,8 @@ impl Options {
     /// Fails if the options conflict with an existing deployment. The options that created it always match.
     pub(crate) fn require_match(&self, folder: &DeploymentFolder) -> Result<(), Error> {
         let Words { content, has_its, pronoun, .. } = folder.words();
-        let (first, given) = (folder.nodes[0].directives(), self.directives()?);
+        let first = folder.nodes[0].directives();
+        let given = self.directives()?;
         let minimum = first.value("min-sync-replicas").and_then(|count| count.parse().ok()).unwrap_or(0);
         let given: Vec<String> = given.list.iter().map(Directive::text).collect();
         let has_settings = self.config.is_some() || !given.is_empty();

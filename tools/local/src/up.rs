@@ -49,7 +49,8 @@ impl<'a> LocalDeployment<'a> {
         let mut ports = ReservedPorts::default();
         launcher(options, Role::Server).and(launcher(options, Role::Sentinel))?;
         if !down::orphans(dir).is_empty() {
-            let (down, dir) = (down_command(deployment.words().tool, dir), dir.display());
+            let down = down_command(deployment.words().tool, dir);
+            let dir = dir.display();
             return Err(Error::Usage(format!(
                 "the nodes in {dir} are still running, although their files were deleted. Stop them: {down}"
             )));
@@ -89,7 +90,8 @@ impl<'a> LocalDeployment<'a> {
     ) -> Result<Self, Error> {
         let renewed = if folder.has_tls() { Certificates::of(&folder.path).renew() } else { Ok(()) };
         let auth = renewed.and_then(|()| folder.auth()).inspect_err(|_| folder.remove_created())?;
-        let (words, started) = (folder.words(), Vec::new());
+        let words = folder.words();
+        let started = Vec::new();
         Ok(LocalDeployment { folder, auth, words, started, options, interrupt, _ports: ports })
     }
 
@@ -237,7 +239,8 @@ impl<'a> LocalDeployment<'a> {
         }
         print_line!("Stop {pronoun}: Ctrl-C");
         let mut out = std::io::stdout();
-        let (is_terminal, mut last_state) = (out.is_terminal() && !output::is_json(), String::new());
+        let is_terminal = out.is_terminal() && !output::is_json();
+        let mut last_state = String::new();
         while pause(WATCH_PERIOD_MS, self.interrupt).is_ok() {
             self.remove_zombies();
             if output::is_json() {
@@ -269,7 +272,8 @@ impl<'a> LocalDeployment<'a> {
 
     /// Returns connections to the nodes that answer, and the load of the masters.
     fn ask_nodes(&self) -> (Vec<(Role, Client)>, String) {
-        let (mut clients, mut infos) = (Vec::new(), Vec::new());
+        let mut clients = Vec::new();
+        let mut infos = Vec::new();
         for node in &self.folder.nodes {
             let Ok(mut client) = Client::connect(&node.address(), &self.auth) else { continue };
             let Ok(info) = client.info() else { continue };
@@ -278,7 +282,8 @@ impl<'a> LocalDeployment<'a> {
         }
         let sum = |name| infos.iter().filter_map(|info| info.number(name)).sum::<u64>();
         let keys: u64 = infos.iter().map(Info::keys).sum();
-        let (memory, commands) = (table::bytes(sum("used_memory")), sum("instantaneous_ops_per_sec"));
+        let memory = table::bytes(sum("used_memory"));
+        let commands = sum("instantaneous_ops_per_sec");
         (clients, format!("{}, {memory}, {commands} commands/s", plural(keys, "key")))
     }
 }

@@ -69,7 +69,8 @@ fn loses_msetex(source: &mut Member) -> Result<bool, Error> {
 /// Detects a Valkey 9.1 bug: with several databases, an atomic migration makes it and its replicas lose writes, even to
 /// slots that are not moving.
 fn has_valkey_and_databases(cluster: &mut Cluster, step: &Move) -> Result<bool, Error> {
-    let (mut has_valkey, mut has_databases) = (false, false);
+    let mut has_valkey = false;
+    let mut has_databases = false;
     for member in cluster.pair(step.source, step.target) {
         let info = Info::parse(&member.request(&["INFO", "server"])?.text());
         has_valkey |= !info.is_balas();
@@ -93,7 +94,8 @@ pub(crate) fn run(
     mover: &mut Mover<'_>,
 ) -> Result<Vec<Move>, Error> {
     let mut running: Vec<Migration> = Vec::new();
-    let (mut refused, mut errors) = (Vec::new(), Errors::default());
+    let mut refused = Vec::new();
+    let mut errors = Errors::default();
     loop {
         while errors.first.is_none()
             && mover.interrupt.count() == 0
@@ -178,7 +180,8 @@ fn begin(cluster: &mut Cluster, step: &Move, mover: &Mover<'_>) -> Result<Result
     if keys::count(target, &step.slots)?.iter().any(|&keys| keys > 0) {
         return Ok(Err(format!("{} has keys in these slots", target.node.address)));
     }
-    let (earlier, denials) = (source.migrations()?, denials(target)?);
+    let earlier = source.migrations()?;
+    let denials = denials(target)?;
     let ranges = SlotRange::join(step.slots.iter().copied());
     let mut command = ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE"].map(String::from).to_vec();
     command.extend(ranges.iter().flat_map(|range| [range.first.to_string(), range.last.to_string()]));

@@ -133,7 +133,8 @@ impl Member {
         &mut self,
         commands: impl IntoIterator<Item = impl AsRef<[A]>>,
     ) -> Result<Vec<Value>, Error> {
-        let (connection, address) = (self.client.connection(), &self.node.address);
+        let connection = self.client.connection();
+        let address = &self.node.address;
         let mut commands = commands.into_iter().peekable();
         let mut replies = Vec::new();
         while commands.peek().is_some() {
@@ -271,7 +272,8 @@ impl Cluster {
             None => Member::connect(address, auth),
         };
         let mut cluster = Cluster::of_strangers(vec![member_at(seed)?], auth);
-        let (mut tried, mut observer) = (BTreeSet::new(), 0);
+        let mut tried = BTreeSet::new();
+        let mut observer = 0;
         while let Some(member) = cluster.members.get(observer) {
             let mut others = member.view.nodes.clone();
             let is_trusted = observer == 0 || cluster.is_known_to(member);

@@ -93,7 +93,8 @@ pub fn promote(
     let master =
         master.ok_or_else(|| Error::not_ready(&node.address, "is not a replica of a reachable master"))?;
     // Let the replica catch up first, because the failover pauses writes for as long as it lags.
-    let (client, address) = (&mut cluster.members[master].client, std::slice::from_ref(&node.address));
+    let client = &mut cluster.members[master].client;
+    let address = std::slice::from_ref(&node.address);
     replicas::wait_caught_up(client, address, &cluster.auth, timeout_ms, interrupt)?;
     let member = &mut cluster.members[replica];
     member.request(&["CLUSTER", "FAILOVER"])?;

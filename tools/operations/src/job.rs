@@ -146,7 +146,8 @@ fn move_all(mover: &mut Mover<'_>, cluster: &mut Cluster, moves: Vec<Move>) -> R
             return Err(Error::not_ready(&cluster.node(step.target).address, reason));
         }
     }
-    let (mut at_once, mut by_key) = (Vec::new(), Vec::new());
+    let mut at_once = Vec::new();
+    let mut by_key = Vec::new();
     for step in moves {
         functions::copy_missing(cluster, step.source, step.target, mover.observer)?;
         if !mover.options.is_forced && atomic::is_available(cluster, &step, mover.observer)? {

@@ -54,7 +54,9 @@ impl Default for KeyOptions {
 
 /// Returns MIGRATE without its keys, which follow the word `KEYS`.
 pub fn migrate_command(target: &Address, db: u32, timeout_ms: u64, auth: &Auth) -> Vec<Vec<u8>> {
-    let (port, db, timeout) = (target.port.to_string(), db.to_string(), timeout_ms.to_string());
+    let port = target.port.to_string();
+    let db = db.to_string();
+    let timeout = timeout_ms.to_string();
     let mut words: Vec<Vec<u8>> = ["MIGRATE", &target.host, &port, "", &db, &timeout].map(Vec::from).into();
     match (&auth.user, &auth.password) {
         (Some(user), password) => {
@@ -197,7 +199,8 @@ impl KeyMover {
         let mut wanted = Vec::new();
         for (at, count) in count_in(source, slots)?.into_iter().enumerate() {
             if count.min(room) > 0 {
-                let (slot, count) = (slots[at].to_string(), count.min(room));
+                let slot = slots[at].to_string();
+                let count = count.min(room);
                 wanted.push((at, ["CLUSTER".into(), "GETKEYSINSLOT".into(), slot, count.to_string()]));
                 room -= count;
             }

@@ -53,7 +53,8 @@ pub fn stakes(cluster: &mut Cluster) -> Vec<Stake> {
 
 /// Returns the slots that a node has in any view, unless a member claims them with at least its config epoch.
 fn last_owned(cluster: &Cluster, id: &str) -> BTreeSet<u16> {
-    let (claims, mut slots) = (cluster.claims(), BTreeSet::new());
+    let claims = cluster.claims();
+    let mut slots = BTreeSet::new();
     for line in cluster.lines_of(id) {
         let is_older = |member| cluster.node(member).config_epoch < line.config_epoch;
         slots.extend(line.each_slot().filter(|&slot| claims[usize::from(slot)].is_none_or(is_older)));
@@ -96,7 +97,8 @@ pub fn of_repair(cluster: &mut Cluster, slots: &[u16]) -> Vec<Loss> {
 
 /// Fails if a replica has the keys of slots without an owner. It would follow their new owner, and delete them.
 pub fn require_no_copy(cluster: &mut Cluster) -> Result<(), Error> {
-    let (uncovered, mut copies) = (cluster.uncovered(), Vec::new());
+    let uncovered = cluster.uncovered();
+    let mut copies = Vec::new();
     for replica in 0..cluster.members.len() {
         let master = cluster.node(replica).master.clone();
         let Some(master) = master.filter(|id| cluster.find_master(id).is_none()) else { continue };
@@ -121,7 +123,8 @@ pub fn require_no_copy(cluster: &mut Cluster) -> Result<(), Error> {
 
 /// Returns what is lost if a member drops its dataset, because it is reset or gets another master.
 pub fn of_dataset(cluster: &mut Cluster, member: usize) -> Result<Option<Loss>, Error> {
-    let (info, node) = (cluster.members[member].client.info()?, cluster.node(member).clone());
+    let info = cluster.members[member].client.info()?;
+    let node = cluster.node(member).clone();
     if info.keys() == 0 {
         return Ok(None);
     }

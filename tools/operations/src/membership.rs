@@ -79,7 +79,8 @@ pub fn introduce(
         commands.push(meet_command(cluster.as_known(member), reached));
     }
     let watch = Stopwatch::start();
-    let (mut meet_at_ms, mut seconds) = (0, 0);
+    let mut meet_at_ms = 0;
+    let mut seconds = 0;
     loop {
         let knows = |a: usize, b: usize| cluster.members[a].view.by_id(&cluster.node(b).id).is_some();
         let pairs = new.iter().flat_map(|&a| (0..cluster.members.len()).map(move |b| (a, b)));
@@ -220,7 +221,9 @@ pub fn require_not_awaited(cluster: &mut Cluster, id: &str) -> Result<(), Error>
 /// Waits for a moment while a node that has given its slots away still redirects clients. After its reset, they would
 /// get CLUSTERDOWN instead.
 pub fn wait_for_clients_to_leave(member: &mut Member, interrupt: &Interrupt) -> Result<(), Error> {
-    let (watch, mut quiet, mut redirects) = (Stopwatch::start(), Stopwatch::start(), String::new());
+    let watch = Stopwatch::start();
+    let mut quiet = Stopwatch::start();
+    let mut redirects = String::new();
     while quiet.elapsed_ms() < QUIET_MS && watch.elapsed_ms() < LEAVE_TIMEOUT_MS {
         let info = member.client.info()?;
         // Exclude our own connection and, on a replica, the master's.
@@ -251,7 +254,8 @@ pub fn reset(
     interrupt: &Interrupt,
 ) -> Result<(), Error> {
     approval.require(losses::of_dataset(cluster, member)?.as_slice())?;
-    let (option, member) = (reset_option(cluster), &mut cluster.members[member]);
+    let option = reset_option(cluster);
+    let member = &mut cluster.members[member];
     request_when_loaded(member, &["CLUSTER", "RESET", option], interrupt)?;
     if let Err(error) = rewrite_files(member, interrupt) {
         print_error!("Warning: delete the removed node's data files before it starts again ({error})");

@@ -100,7 +100,8 @@ impl Shortage {
 
     /// Describes the shortage for the plan, or returns `None` if the keys are expected to fit.
     pub fn describe(&self, target: &Address) -> Option<String> {
-        let (bytes, policy) = (table::bytes(self.missing_bytes()), &self.memory.policy);
+        let bytes = table::bytes(self.missing_bytes());
+        let policy = &self.memory.policy;
         (self.missing_bytes() > 0).then(|| match self.cache_bytes() {
             Some(_) => format!("{target} will evict about {bytes} of keys to make room ({policy})."),
             None => format!(

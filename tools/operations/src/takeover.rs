@@ -32,7 +32,8 @@ pub struct Outage {
 
 impl Outage {
     pub fn of(cluster: &mut Cluster) -> Result<Outage, Error> {
-        let (masters, lost) = (owners(cluster).len(), lost_masters(cluster));
+        let masters = owners(cluster).len();
+        let lost = lost_masters(cluster);
         let offsets = if lost.is_empty() { HashMap::new() } else { announced_offsets(cluster) };
         let mut shards = Vec::new();
         for master in lost {

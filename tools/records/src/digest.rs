@@ -176,7 +176,8 @@ impl Digest {
 
 /// Hashes a JSON document, ignoring member order and number representation, which vary between servers.
 fn of_json(root: View<'_>, tuple: &mut Tuple) -> u128 {
-    let (mut sum, mut open) = (0, vec![(0_u128, root)]);
+    let mut sum = 0;
+    let mut open = vec![(0_u128, root)];
     while let Some((path, value)) = open.pop() {
         let path = path.to_le_bytes();
         match value {
@@ -214,7 +215,8 @@ type Outcome = Result<Option<Summary>, RdbError>;
 
 fn of_small(form: RawForm, mut value: &[u8], supplement: &[u8], expire_at_ms: Option<i64>) -> Outcome {
     if let Some(text) = form.plain_string(value) {
-        let (kind, details) = (Kind::Known(Type::String), Details::default());
+        let kind = Kind::Known(Type::String);
+        let details = Details::default();
         return Ok(Some(Summary { kind, content: of_string(text), expire_at_ms, details }));
     }
     let Some(known) = form.value_type() else { return of_large(form, &mut value, supplement, expire_at_ms) };
@@ -229,7 +231,8 @@ fn of_large(form: RawForm, value: &mut dyn Read, supplement: &[u8], expire_at_ms
         form.read_parts(value, supplement, &mut |part| digest.add(part))?;
         return Ok(digest.finish(known, expire_at_ms));
     }
-    let (mut hash, mut piece) = (XxHash3_128::new(), [0; 4096]);
+    let mut hash = XxHash3_128::new();
+    let mut piece = [0; 4096];
     while let len @ 1.. = value.read(&mut piece).map_err(|source| RdbError::Io { offset: 0, source })? {
         hash.write(&piece[..len]);
     }

@@ -60,7 +60,8 @@ impl<'e> Export<'e> {
         slots: &SlotSet,
         progress: &dyn Fn(u64) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let (mut all, mut batch) = (Spill::default(), Names::default());
+        let mut all = Spill::default();
+        let mut batch = Names::default();
         reader.select(db)?;
         reader.scan(&|name| slots.contains(Slot::of(name)), &mut |reader, names| {
             reader.pace.take(names.len());
@@ -86,9 +87,11 @@ impl<'e> Export<'e> {
     }
 
     fn add_keys(&mut self, reader: &mut KeyReader, db: u64, names: &Names) -> Result<(), Error> {
-        let (node, mut head) = (reader.client.address().clone(), Vec::new());
+        let node = reader.client.address().clone();
+        let mut head = Vec::new();
         reader.read(names, &mut |at, dump| {
-            let (key, mut large) = (names.get(at), Vec::new());
+            let key = names.get(at);
+            let mut large = Vec::new();
             let (expire_at_ms, payload) = match dump {
                 Dump::Absent => return Ok(()),
                 Dump::Unreadable(reason) => return Err(unsaved(&node, key, reason)),

@@ -82,7 +82,9 @@ impl Position {
         // A proxy may leave out the role.
         let is_replica = after.link().is_some();
         let offset = |info: &Info| if is_replica { info.replica_offset() } else { info.offset() };
-        let (id, first, last) = (after.text("master_replid"), offset(before), offset(after));
+        let id = after.text("master_replid");
+        let first = offset(before);
+        let last = offset(after);
         let is_known = !id.is_empty()
             && id == before.text("master_replid")
             && first.and(last).is_some()
@@ -151,7 +153,8 @@ pub struct KeyReader {
 impl KeyReader {
     /// Creates a reader, and also returns the node's INFO.
     pub fn new(mut client: Client, pace: Arc<Pace>) -> Result<(KeyReader, Info), Error> {
-        let (asked_ms, info) = (unix_ms(), client.info()?);
+        let asked_ms = unix_ms();
+        let info = client.info()?;
         // The node read its clock at some point between our request and its reply.
         let offset =
             |us: u64| (us / 1000) as i64 - ((us / 1000) as i64).clamp(asked_ms, unix_ms().max(asked_ms));

@@ -91,7 +91,9 @@ pub fn read(
     mut slots: SlotSet,
     visit: &mut dyn FnMut(Record<'_>) -> Result<(), ReadError>,
 ) -> Result<End, ReadError> {
-    let (mut scanner, mut db, mut other_keys) = (Scanner::new(file, pass), 0, 0);
+    let mut scanner = Scanner::new(file, pass);
+    let mut db = 0;
+    let mut other_keys = 0;
     let checksum = loop {
         match scanner.scan()? {
             Scanned::Key(raw) => {

@@ -107,7 +107,8 @@ pub(crate) fn for_each_name(spills: &[(usize, &Spill)], visit: Visitor<'_>) -> R
 }
 
 fn group(spills: &[(usize, &Spill)], loaded_bytes: u64, visit: Visitor<'_>) -> Result<(), Error> {
-    let (mut loaded, mut index) = (Vec::new(), Vec::new());
+    let mut loaded = Vec::new();
+    let mut index = Vec::new();
     for bucket in 0..BUCKETS {
         let passes = spills.iter().map(|(_, spill)| spill.bytes_of(bucket)).sum::<u64>() / loaded_bytes + 1;
         for pass in 0..passes {
@@ -134,7 +135,8 @@ fn group(spills: &[(usize, &Spill)], loaded_bytes: u64, visit: Visitor<'_>) -> R
 /// `index` has the hash, the offset and the tag of each record.
 fn visit_sorted(loaded: &[u8], index: &mut [(u64, usize, usize)], visit: Visitor<'_>) -> Result<(), Error> {
     index.sort_unstable_by_key(|entry| entry.0);
-    let (mut records, mut same) = (Vec::new(), Vec::new());
+    let mut records = Vec::new();
+    let mut same = Vec::new();
     for run in index.chunk_by(|a, b| a.0 == b.0) {
         records.extend(run.iter().map(|&(_, at, tag)| (take_record(&mut &loaded[at..]), tag)));
         // Different names can have the same hash.

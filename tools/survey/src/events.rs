@@ -38,7 +38,8 @@ impl Events {
     pub(crate) fn update(&mut self, overview: &Overview, layout: &Layout, targets: &Targets) -> Vec<Event> {
         let servers = overview.shards.iter().flat_map(|s| s.nodes.iter().map(|node| (node, &s.nodes[0])));
         let nodes = servers.chain(overview.sentinels.iter().map(|node| (node, node)));
-        let (mut seen, mut starts) = (HashMap::new(), Vec::new());
+        let mut seen = HashMap::new();
+        let mut starts = Vec::new();
         for ((node, master), member) in nodes.zip(layout.members()) {
             let before = self.nodes.remove(&node.id);
             let run_id = member.sample(targets).map(|sample| sample.info.text("run_id"));

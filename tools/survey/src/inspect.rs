@@ -113,7 +113,8 @@ impl Inspector {
             Ok(reply) => reply,
             Err(refusal) => return Ok(missing(refusal.reason)),
         };
-        let (now_ms, counters) = (link.now_ms(), slot_counters(&reply));
+        let now_ms = link.now_ms();
+        let counters = slot_counters(&reply);
         let mut part = Part { rows: slot_rows(&counters, now_ms, self.slots.as_ref()), notes: Vec::new() };
         if !counters.is_empty() && counters.values().all(|(_, work)| *work == [None; 3]) {
             part.notes.push(

@@ -118,7 +118,8 @@ impl Survey {
     }
 
     fn with_scope(seed: Address, logins: Logins, scope: Scope) -> Survey {
-        let (mut discovery, targets) = (Discovery::default(), Targets::new());
+        let mut discovery = Discovery::default();
+        let targets = Targets::new();
         Survey {
             layout: discovery.update(&seed, scope, &targets, 0),
             seed,

@@ -172,7 +172,8 @@ impl Link {
     ///
     /// Requires: the link is connected. An error of the login would count as a refusal of this command.
     pub fn optional(&mut self, args: &[&str]) -> Optional<Value> {
-        let (line, now_ms) = (args.join(" "), self.now_ms());
+        let line = args.join(" ");
+        let now_ms = self.now_ms();
         if let Some((refusal, _)) = self.refusals.get(&line).filter(|(_, until_ms)| now_ms < *until_ms) {
             return Ok(Err(refusal.clone()));
         }
@@ -214,7 +215,8 @@ impl Refusal {
     pub fn of(args: &[&str], error: &ClientError) -> Refusal {
         let is_name = |word: &&str| word.starts_with(|c: char| c.is_ascii_uppercase());
         let name = args.iter().copied().take(2).take_while(is_name).collect::<Vec<_>>().join(" ");
-        let (is_denied, text) = (error.code() == "NOPERM", printable(error.to_string()));
+        let is_denied = error.code() == "NOPERM";
+        let text = printable(error.to_string());
         let reason = if is_denied {
             format!("the user may not run {name} (NOPERM)")
         } else if text.starts_with("ERR unknown") {

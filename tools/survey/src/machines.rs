@@ -59,7 +59,8 @@ fn relief<'a>(
     counts: &BTreeMap<&str, usize>,
     from: &str,
 ) -> Option<Vec<(usize, &'a Node)>> {
-    let (mut queue, mut seen) = (VecDeque::from([(from, Vec::new())]), vec![from]);
+    let mut queue = VecDeque::from([(from, Vec::new())]);
+    let mut seen = vec![from];
     while let Some((here, chain)) = queue.pop_front() {
         if counts[here] + 2 <= counts[from] {
             return Some(chain);

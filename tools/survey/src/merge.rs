@@ -68,7 +68,8 @@ fn join<Row: Clone>(
     part_of: fn(&Parts) -> &Option<Part<Row>>,
     node_of: fn(&mut Row) -> &mut String,
 ) -> Part<Row> {
-    let (mut rows, mut notes) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut notes = Vec::new();
     for (address, sample) in sources {
         let Some(sample) = sample else { continue };
         let Some(part) = part_of(&sample.parts) else {

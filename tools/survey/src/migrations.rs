@@ -35,7 +35,8 @@ fn add_reports(
     let mut add = |name: &str, is_export: bool, peer: &str, state: &str, slots: usize| {
         let migration = by_name.entry(name.to_owned()).or_default();
         if is_export || migration.state.is_empty() {
-            let (own, peer) = (own.to_owned(), address(peer));
+            let own = own.to_owned();
+            let peer = address(peer);
             (migration.source, migration.target) = if is_export { (own, peer) } else { (peer, own) };
             (migration.state, migration.slots) = (state.to_owned(), slots);
         }

@@ -161,7 +161,8 @@ impl Probe {
     /// Adds the node's configuration to `sample`. Sends only INFO unless `compares` is set. A failure leaves the rest
     /// of the sample valid.
     fn add_setup(&mut self, sample: &mut Sample, compares: bool) {
-        let (period, link) = (self.link.now_ms() / SETUP_PERIOD_MS, &mut self.link);
+        let period = self.link.now_ms() / SETUP_PERIOD_MS;
+        let link = &mut self.link;
         self.setup.take_if(|kept| kept.period != period);
         let kept = self.setup.get_or_insert_with(|| {
             let mut note = None;
@@ -246,7 +247,8 @@ impl Probe {
 
     fn counters(&self, info: &Info) -> Counters {
         let Link { commands, errors, .. } = &self.link;
-        let (at_ms, info) = (self.link.now_ms(), info.clone());
+        let at_ms = self.link.now_ms();
+        let info = info.clone();
         Counters { at_ms, info, own_commands: *commands, own_errors: errors.clone(), ..Counters::default() }
     }
 

@@ -48,7 +48,8 @@ impl Histogram {
     /// Parses a LATENCY HISTOGRAM reply, whose counts are cumulative.
     pub fn parse_all(reply: &Value) -> BTreeMap<String, Histogram> {
         let parse = |command: &Value| {
-            let (mut histogram, mut before) = (Histogram::default(), 0);
+            let mut histogram = Histogram::default();
+            let mut before = 0;
             for (limit, calls) in field(command, "histogram_usec").into_iter().flat_map(pairs) {
                 let calls = count(calls).unwrap_or(0);
                 histogram.add_calls(count(limit).unwrap_or(0), calls.saturating_sub(before));

@@ -166,7 +166,8 @@ fn problems(overview: &Overview, width: usize, most: usize) -> Vec<Line<'static>
         overview.problems.iter().partition(|problem| problem.severity == Severity::Note);
     let shown = if serious.len() > most { (most - 1).max(1) } else { serious.len() };
     // The most severe problems get the lines that are left.
-    let (mut lines, mut spare) = (Vec::new(), most.saturating_sub(serious.len()));
+    let mut lines = Vec::new();
+    let mut spare = most.saturating_sub(serious.len());
     for problem in &serious[..shown] {
         let (label, style) = summary::label(problem.severity);
         let mut parts = format::wrap(&format::visible(&problem.text), width.saturating_sub(label.len() + 1));
@@ -190,7 +191,8 @@ fn problems(overview: &Overview, width: usize, most: usize) -> Vec<Line<'static>
 }
 
 fn migrations(overview: &Overview, width: usize, most: usize) -> Vec<Line<'static>> {
-    let (all, label) = (&overview.migrations, summary::MIGRATION_LABEL);
+    let all = &overview.migrations;
+    let label = summary::MIGRATION_LABEL;
     let shown = if all.len() > most { most - 1 } else { all.len() };
     let more = (shown < all.len()).then(|| format!("{}, listed by --once", plural(all.len(), "migration")));
     let line = |text: String| {

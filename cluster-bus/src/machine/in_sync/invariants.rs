@@ -18,7 +18,8 @@ impl Machine {
     }
 
     fn assert_as_master(&self, master: &MasterState) {
-        let (state, me) = (&self.in_sync, self.me());
+        let state = &self.in_sync;
+        let me = self.me();
         debug_assert!(me.is_master(), "a replica has a roster");
         let is_awaited = |id: &NodeId| {
             master.roster.electable().any(|other| other == id)

@@ -110,7 +110,9 @@ impl Machine {
                 let label = self.nodes.find(&id).map_or_else(|| id.to_string(), |idx| self.label(idx));
                 let level = if change == RosterChange::Listed { LogLevel::Notice } else { LogLevel::Warning };
                 log(cx, level, change.describe(&label));
-                self.in_sync.as_master.iter_mut().for_each(|master| master.has_changed = true);
+                if let Some(master) = &mut self.in_sync.as_master {
+                master.has_changed = true;
+                }
             }
         }
         self.finish_call(cx, start);
@@ -121,7 +123,8 @@ impl Machine {
         let has_answered = std::mem::take(&mut self.nodes[idx].in_sync.has_answered);
         let node = &self.nodes[idx];
         let is_awaited = self.in_sync.as_master.as_ref()?.roster.awaited().any(|id| *id == node.id);
-        let (state, echo) = (&node.in_sync, self.echo_of(idx));
+        let state = &node.in_sync;
+        let echo = self.echo_of(idx);
         let acked_offset = acked.iter().find(|(id, _)| *id == node.id).map(|(_, offset)| *offset);
         let is_linked = acked_offset.is_some() || self.answered_links(idx).next().is_some();
         (is_awaited || node.master == Some(self.me)).then(|| Peer {
@@ -180,7 +183,9 @@ impl Machine {
                             master has the newest remaining data and continues with it.";
                 log(cx, LogLevel::Warning, text.to_owned());
             }
-            self.in_sync.as_master.iter_mut().for_each(|master| master.is_best_left = true);
+            if let Some(master) = &mut self.in_sync.as_master {
+            master.is_best_left = true;
+            }
             self.in_sync.is_confirmed = is_confirmed;
             self.todo.update_state = true;
         } else {
@@ -277,7 +282,8 @@ impl Machine {
             return;
         }
         let run = self.links.get(link).and_then(|link| link.peer_run);
-        let (id, now_ms) = (self.nodes[sender].id, cx.steady_ms as u32);
+        let id = self.nodes[sender].id;
+        let now_ms = cx.steady_ms as u32;
         let peer = &mut self.nodes[sender].in_sync;
         // The sender is a replica, so any lease that this node granted it is obsolete.
         (peer.echo, peer.promised_until_ms) = (Some(Echo { run, is_intact, is_leaving, is_applying }), None);
@@ -370,7 +376,9 @@ impl Machine {
     }
 
     fn propose_if_due(&mut self, cx: &mut Cx<'_>) {
-        let (id, shard, epoch) = (self.me().id, self.me().shard, self.me().config_epoch);
+        let id = self.me().id;
+        let shard = self.me().shard;
+        let epoch = self.me().config_epoch;
         let known = self.in_sync.sets.get(&shard).map(|set| (set.stamp, !set.members.is_empty()));
         let has_lease = cx.steady_ms < self.serves_until_ms();
         let Some(master) = &mut self.in_sync.as_master else { return };
@@ -392,7 +400,8 @@ impl Machine {
 
     /// Proposes a new set, unless a successor has already proposed one.
     fn propose(&mut self, cx: &Cx<'_>, members: Vec<NodeId>) {
-        let (shard, epoch) = (self.me().shard, self.me().config_epoch);
+        let shard = self.me().shard;
+        let epoch = self.me().config_epoch;
         let last = self.in_sync.sets.get(&shard).map_or(Stamp::default(), |set| set.stamp);
         let Some(master) = &mut self.in_sync.as_master else { return };
         if last.epoch > epoch {

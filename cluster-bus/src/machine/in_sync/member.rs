@@ -120,7 +120,8 @@ impl Machine {
         if self.nodes[master].abilities.knows_sets != Some(true) || !self.in_sync.has_started {
             return;
         }
-        let (is_intact, is_leaving) = (self.is_intact_replica(), self.handover.is_leaving());
+        let is_intact = self.is_intact_replica();
+        let is_leaving = self.handover.is_leaving();
         let is_applying = self.replication.is_applying;
         for link in self.answered_links(master) {
             // A beat's timestamp is meaningful only to the process that sent it.
@@ -164,7 +165,8 @@ impl Machine {
     /// Marks this replica as intact once it reaches the offset in a beat. That offset covers every write that it
     /// acknowledged earlier.
     pub(super) fn check_caught_up(&mut self) {
-        let (facts, watch) = (&self.replication, &mut self.in_sync.watch);
+        let facts = &self.replication;
+        let watch = &mut self.in_sync.watch;
         if !matches!(facts.master_link, MasterLink::Up { .. }) {
             watch.catches_up_at = None;
         }

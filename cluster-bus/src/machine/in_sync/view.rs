@@ -104,7 +104,9 @@ impl Machine {
     pub(super) fn log_in_sync_warning(&mut self, cx: &mut Cx<'_>) {
         let warning = self.in_sync_warning(cx.steady_ms);
         if warning != self.in_sync.logged_warning {
-            warning.iter().for_each(|text| log(cx, LogLevel::Warning, text.clone()));
+            if let Some(text) = &warning {
+            log(cx, LogLevel::Warning, text.clone());
+            }
             self.in_sync.logged_warning = warning;
         }
     }

@@ -73,7 +73,9 @@ impl Machine {
             return Err(CommandError::EarlierMigration);
         }
         if transfer.stage.is_of_source() {
-            transfer.slots.iter().for_each(|slot| _ = self.slots.imported.remove(&slot));
+            for slot in transfer.slots.iter() {
+            self.slots.imported.remove(&slot);
+            }
         } else {
             // nodes.conf must record the import before any of its keys reach the data files.
             self.todo.save_and_sync();

@@ -247,7 +247,8 @@ impl Machine {
     pub(super) fn assert_transfers(&self) {
         use Stage::*;
         for (at, entry) in self.transfers.entries.iter().enumerate().filter(|_| self.me().is_master()) {
-            let (transfer, stage) = (&entry.transfer, entry.transfer.stage);
+            let transfer = &entry.transfer;
+            let stage = transfer.stage;
             let is_apart = |other: &Transfer| {
                 other.name != transfer.name && other.slots.count_common(&transfer.slots) == 0
             };
@@ -272,7 +273,8 @@ impl Machine {
             |is_owner: &dyn Fn(Slot) -> bool| transfer.slots.iter().filter(|slot| is_owner(*slot)).count();
         let mine = count(&|slot| self.slots.owner(slot) == Some(self.me));
         let theirs = peer.map_or(0, |peer| count(&|slot| self.is_in_shard_of(slot, peer)));
-        let (all, is_gone) = (transfer.slots.len(), peer.is_none());
+        let all = transfer.slots.len();
+        let is_gone = peer.is_none();
         let next = match transfer.stage {
             Stage::Offered if mine < all => Some(Stage::Left),
             Stage::Released if mine == 0 || theirs > 0 => Some(Stage::Left),
@@ -286,7 +288,9 @@ impl Machine {
         if let Some(peer) = peer {
             self.transfers.entries[at].transfer.peer = self.nodes[peer].id;
         }
-        next.into_iter().for_each(|stage| self.set_stage(cx, at, stage));
+        if let Some(stage) = next {
+        self.set_stage(cx, at, stage);
+        }
     }
 
     /// Becomes the owner of the slots of an import.
@@ -309,7 +313,9 @@ impl Machine {
         let Transfer { has_stock_peer, slots, .. } = self.transfers.entries[at].transfer.clone();
         if has_stock_peer {
             // Redis and Valkey do not report when they stop claiming the slots.
-            slots.iter().for_each(|slot| self.defend(cx, slot));
+            for slot in slots.iter() {
+            self.defend(cx, slot);
+            }
         }
         self.current_epoch = self.max_epoch().next();
         self.me_mut().config_epoch = self.current_epoch;

@@ -21,7 +21,8 @@ impl Machine {
             self.follow_answer(cx, at);
         }
         let entry = &self.transfers.entries[at];
-        let (stage, is_disconnected) = (entry.transfer.stage, entry.disconnected_ms.is_some());
+        let stage = entry.transfer.stage;
+        let is_disconnected = entry.disconnected_ms.is_some();
         // The target is waiting for `Left`, so send it once without being asked.
         let has_left = stage == Stage::Left && entry.is_known && entry.told_ms.is_none();
         let is_open = has_left && !entry.transfer.has_stock_peer && self.speaks_for_shard(cx)
@@ -167,7 +168,9 @@ impl Machine {
                 // Ping the members that may be behind. Their replies report which epoch they know.
                 let links: Vec<LinkId> =
                     self.members_behind().filter_map(|idx| self.nodes[idx].inbound).collect();
-                links.into_iter().for_each(|link| self.send_heartbeat(cx, link, Heartbeat::Ping));
+                for link in links {
+                self.send_heartbeat(cx, link, Heartbeat::Ping);
+                }
             }
             (Stage::Released, None | Some((_, Stage::Abandoned, true, _))) if are_senders => {
                 return Some(Stage::Abandoned);

@@ -129,7 +129,9 @@ impl Machine {
                 .entries
                 .iter_mut()
                 .filter(|entry| is_alone && entry.transfer.stage == Stage::Prepared);
-            prepared.for_each(|entry| entry.transfer.stage = Stage::Importing);
+            for entry in prepared {
+            entry.transfer.stage = Stage::Importing;
+            }
             self.inherit_transfers(cx);
         }
     }

@@ -99,7 +99,9 @@ impl SlotData {
             extras.expiring.get_or_insert_with(|| Box::new(Marks::all(self.table.len())));
         }
         let mut marks = self.extras.as_mut().and_then(|extras| extras.expiring.as_mut());
-        let (mut cursor, mut passed, mut found) = (positions.start, 0, Vec::new());
+        let mut cursor = positions.start;
+        let mut passed = 0;
+        let mut found = Vec::new();
         while cursor < positions.end && passed < keys {
             let mut has_expiry = |entry: &Entry| {
                 passed += 1;
@@ -112,7 +114,9 @@ impl SlotData {
             };
         }
         for entry in found {
-            marks.iter_mut().for_each(|marks| marks.mark(entry.key()));
+            if let Some(marks) = &mut marks {
+            marks.mark(entry.key());
+            }
             visit(entry);
         }
         cursor % END

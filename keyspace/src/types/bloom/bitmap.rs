@@ -73,13 +73,17 @@ impl Segment {
     /// Returns the bytes with all changes. Copies them if they are shared.
     fn own(&mut self) -> &mut [u8] {
         let bytes = Arc::make_mut(&mut self.bytes);
-        self.changes.take().iter().for_each(|changes| apply(changes, bytes));
+        if let Some(changes) = self.changes.take() {
+        apply(&changes, bytes);
+        }
         bytes
     }
 
     fn contents(&self) -> Cow<'_, [u8]> {
         let mut bytes = Cow::Borrowed(&**self.bytes);
-        self.changes.iter().for_each(|changes| apply(changes, bytes.to_mut()));
+        if let Some(changes) = &self.changes {
+        apply(changes, bytes.to_mut());
+        }
         bytes
     }
 
@@ -195,7 +199,9 @@ impl Bitmap {
             // Only the last segment can be small enough to share a page with other blocks.
             Repr::Large(segments) => segments.last_mut().and_then(|last| mover.shared(&mut last.bytes)),
         };
-        bytes.into_iter().for_each(|bytes| mover.bytes(bytes));
+        if let Some(bytes) = bytes {
+        mover.bytes(bytes);
+        }
     }
 }
 

@@ -122,7 +122,9 @@ impl StreamValue {
         let Inner { nodes, groups, .. } = &mut *self.inner;
         let group = groups.get_mut(group)?;
         let consumer = group.id_of(consumer)?;
-        let (mut finder, mut found, mut deleted) = (Finder::new(nodes), Vec::new(), Vec::new());
+        let mut finder = Finder::new(nodes);
+        let mut found = Vec::new();
+        let mut deleted = Vec::new();
         let queue = group.queue();
         for place in queue.waiting().take_while(|place| place.delivery_time_ms <= latest_ms) {
             match finder.find(place.id) {

@@ -87,8 +87,11 @@ impl StreamValue {
     pub fn trim_with(&mut self, trim: &Trim, references: References) -> Trimmed {
         let respects = references == References::Respect;
         let read_by_all = self.inner.groups.values().filter(|_| respects).map(|group| group.last_id).min();
-        let (mut trimmed, mut has_kept, mut ids) = (Trimmed::default(), false, Vec::new());
-        let (mut from, mut last_removed) = (Bound::Unbounded, None);
+        let mut trimmed = Trimmed::default();
+        let mut has_kept = false;
+        let mut ids = Vec::new();
+        let mut from = Bound::Unbounded;
+        let mut last_removed = None;
         while let Some((&master, node)) = self.inner.nodes.range((from, Bound::Unbounded)).next() {
             if trim.limit > 0 && trimmed.count() + node.live() > trim.limit {
                 break;

@@ -115,7 +115,8 @@ impl<'a> Columns<'a> {
     /// Adds a column that is read from the document. With `wants_original`, a SORTABLE field is read from the index
     /// only if the index stores it unmodified.
     fn add_input(&mut self, identifier: &[u8], name: &[u8], wants_original: bool) -> Result<usize, Error> {
-        let (column, key_type) = (Column::Named(name.to_vec()), self.definition.key_type());
+        let column = Column::Named(name.to_vec());
+        let key_type = self.definition.key_type();
         if let Some(&input) = self.special.get(identifier) {
             return self.add_from_index(column, input);
         }
@@ -166,7 +167,8 @@ impl<'a> Columns<'a> {
 
     /// Parses a list of properties, each optionally followed by ASC or DESC.
     pub(super) fn sort_keys(&mut self, args: Args<'_>) -> Result<Vec<SortKey>, Error> {
-        let (mut cursor, mut keys) = (Cursor(args), Vec::new());
+        let mut cursor = Cursor(args);
+        let mut keys = Vec::new();
         while let Some(name) = cursor.next() {
             if keys.len() == limits::SORT_KEYS {
                 return Err(Error::Limit { what: "properties in SORTBY", limit: limits::SORT_KEYS });

@@ -37,7 +37,8 @@ struct Planner<'a> {
 }
 
 pub(super) fn plan(definition: &Definition, mut syntax: Syntax<'_>) -> Result<Aggregation, Error> {
-    let (round, syntax) = (syntax.round.take(), &syntax);
+    let round = syntax.round.take();
+    let syntax = &syntax;
     let request = Request::parse(definition, &syntax.search)?;
     let mut planner = Planner {
         columns: Columns::new(definition, request.returns_arrays),
@@ -103,7 +104,9 @@ impl<'a> Planner<'a> {
     /// Adds the implicit columns (scores and distances) and the implicit sort for KNN or FT.HYBRID.
     fn begin(&mut self, request: &'a Request, syntax: &Syntax<'a>) -> Result<(), Error> {
         for (place, to) in request.query.similarities().enumerate() {
-            to.alias.iter().try_for_each(|name| self.show(name, FromIndex::Distance(place)))?;
+            if let Some(name) = &to.alias {
+            self.show(name, FromIndex::Distance(place))?;
+            }
         }
         if syntax.adds_scores {
             self.show(b"__score", FromIndex::Score)?;

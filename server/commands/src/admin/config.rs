@@ -90,7 +90,9 @@ fn config_set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     reactions.extend(files.flat_map(|param| param.on_change));
     apply::replace(cx, cx.proof(), old, new, reactions)
         .map_err(|failure| failed(failure.name.as_bytes(), &failure.reason))?;
-    warning.as_deref().into_iter().for_each(os::log::warning);
+    if let Some(warning) = &warning {
+    os::log::warning(warning);
+    }
     cx.reply.ok();
     Ok(())
 }
@@ -199,7 +201,9 @@ pub(super) fn rewrite_file(server: &Server, file: &Path) -> io::Result<()> {
 /// server's reply to its Sentinel, because no master accepts writes until then.
 fn rewrite_in_background(server: &Arc<Server>, file: &Path) -> io::Result<()> {
     const PATIENCE: Duration = Duration::from_millis(500);
-    let (server, file, (done, result)) = (server.clone(), file.to_owned(), mpsc::channel());
+    let server = server.clone();
+    let file = file.to_owned();
+    let (done, result) = mpsc::channel();
     std::thread::Builder::new()
         .name("rewrite".into())
         .spawn(move || done.send(rewrite_file(&server, &file)))?;

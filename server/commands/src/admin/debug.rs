@@ -229,7 +229,8 @@ const DUMP_TYPE_BYTES: usize = 1;
 const DUMP_FOOTER_BYTES: usize = 10;
 
 fn object(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (now_ms, limits) = (cx.now_ms, cx.settings.limits);
+    let now_ms = cx.now_ms;
+    let limits = cx.settings.limits;
     let compress = cx.settings.rdb_compression;
     let entry = entry(cx, args.bytes()?)?;
     // The length in an RDB file, which excludes the type and the footer of DUMP.
@@ -401,7 +402,9 @@ fn replicate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn reload(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (mut save, mut flush, mut merge) = (true, true, false);
+    let mut save = true;
+    let mut flush = true;
+    let mut merge = false;
     while !args.is_empty() {
         if args.flag("MERGE") {
             merge = true;

@@ -157,12 +157,14 @@ fn reply_top(reply: &mut Reply<'_>, name: &str, keys: &[(&[u8], u64)], unit: u64
 
 fn get(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     let now_ms = cx.real_ms();
-    let (guard, reply) = (cx.server.stats.hotkeys.recording(now_ms), &mut cx.reply);
+    let guard = cx.server.stats.hotkeys.recording(now_ms);
+    let reply = &mut cx.reply;
     let Some(recording) = guard.as_ref() else {
         reply.null();
         return Ok(());
     };
-    let (options, figures) = (&recording.options, figures(recording, now_ms));
+    let options = &recording.options;
+    let figures = figures(recording, now_ms);
     let mut own_slots = SlotSet::default();
     for slot in
         Slot::all().filter(|slot| cx.batch.routing.as_ref().is_none_or(|table| table.is_in_my_shard(*slot)))

@@ -48,7 +48,8 @@ fn memory_stats(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     let dbs: Vec<_> = cx.server.data.keyspace().dbs().iter().filter(|db| !db.is_empty()).collect();
     let keys = cx.server.data.keyspace().len() as u64;
     let replicas = usage.replicas;
-    let (scripts, functions) = (cx.server.scripts.cache.bytes(), functions_bytes(&cx.server.scripts));
+    let scripts = cx.server.scripts.cache.bytes();
+    let functions = functions_bytes(&cx.server.scripts);
     let of_valkey = if cx.settings.identity == Identity::Valkey { STATS_OF_VALKEY } else { &[] };
     let reply = &mut cx.reply;
     reply.map(27 + of_valkey.len() + dbs.len());

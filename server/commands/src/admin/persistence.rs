@@ -21,7 +21,8 @@ fn bgsave(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     let may_be_later = args.flag("SCHEDULE") || cx.in_transaction;
     args.finish()?;
-    let (server, is_rewriting) = (cx.server, cx.server.disk.aof().is_rewriting());
+    let server = cx.server;
+    let is_rewriting = cx.server.disk.aof().is_rewriting();
     if server.disk.saves().is_saving() {
         return Err(UNDER_WAY);
     }
@@ -37,7 +38,8 @@ fn bgsave(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Ok(());
     }
     let snapshots = server.disk.snapshots();
-    let (taken, begins_later) = (snapshots.taken(), snapshots.is_busy());
+    let taken = snapshots.taken();
+    let begins_later = snapshots.is_busy();
     if !server.disk.snapshots().start_save() {
         return Err(UNDER_WAY);
     }

@@ -377,7 +377,8 @@ fn report_history(cx: &mut Cx<'_>, replid: &[u8]) -> HandlerResult {
 fn backup_pause(cx: &mut Cx<'_>, value: &[u8]) -> HandlerResult {
     let timeout_ms = parse_i64(value).filter(|ms| (0..=replication::BACKUP_PAUSE_MAX_MS).contains(ms));
     let timeout_ms = timeout_ms.ok_or(ReplyError::TIMEOUT_NOT_INTEGER)?;
-    let (server, client) = (cx.server, cx.session.id());
+    let server = cx.server;
+    let client = cx.session.id();
     if timeout_ms == 0 {
         cx.reply.integer(server.replication.end_backup_pause(client).into());
         return Ok(());
@@ -437,7 +438,11 @@ fn capability(handshake: &mut ReplicaHandshake, name: &[u8]) {
         _ if name == replication::READS_JSON_MARKS.as_bytes() => handshake.reads_json_marks = true,
         _ if name == replication::PERSISTS_NOTHING.as_bytes() => handshake.persists_nothing = true,
         _ if name == replication::READS_RDB_17.as_bytes() => handshake.dialect = Some(Dialect::Redis812),
-        _ => protocol::Module::named(name).into_iter().for_each(|module| handshake.modules.insert(module)),
+        _ => {
+        if let Some(module) = protocol::Module::named(name) {
+        handshake.modules.insert(module);
+        }
+        }
     }
 }
 
@@ -445,7 +450,8 @@ fn role(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     if let Some(sentinel) = &cx.server.sentinel {
         return super::sentinel::role(cx, sentinel);
     }
-    let (server, reply) = (cx.server, &mut cx.reply);
+    let server = cx.server;
+    let reply = &mut cx.reply;
     let replication = &server.replication;
     if let Some((host, port)) = replication.master() {
         reply.array(5);

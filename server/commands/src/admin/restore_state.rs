@@ -43,7 +43,8 @@ fn get(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 }
 
 fn claim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (run, bytes) = (text(args)?, args.u64()?);
+    let run = text(args)?;
+    let bytes = args.u64()?;
     let claimed = cx.server.data.restore().claim(cx.session.id(), run, bytes, cx.settings);
     claimed.map_err(|other| {
         ReplyError::new(format!("RESTORING Another restore is running, as client {other}"))
@@ -54,7 +55,8 @@ fn claim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (note, restore) = (text(args)?, cx.server.data.restore());
+    let note = text(args)?;
+    let restore = cx.server.data.restore();
     if !cx.session.must_obey() && !restore.is_claimed_by(cx.session.id()) {
         return Err(NOT_CLAIMED);
     }

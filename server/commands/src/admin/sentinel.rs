@@ -93,8 +93,10 @@ fn master_address(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn is_master_down(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (host, port, epoch, candidate) =
-        (text_of(args.bytes()?), args.i64()?, args.i64()?, text_of(args.bytes()?));
+    let host = text_of(args.bytes()?);
+    let port = args.i64()?;
+    let epoch = args.i64()?;
+    let candidate = text_of(args.bytes()?);
     let address = Address::new(host, u16::try_from(port).unwrap_or_default());
     sentinel(cx).await_lookup(&address);
     let candidate = Some(candidate.as_str()).filter(|candidate| *candidate != "*");
@@ -153,8 +155,10 @@ fn reset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn monitor(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let number = |bytes: &[u8], error| parse_i64(bytes).ok_or(ReplyError::fixed(error));
-    let (name, host, port, quorum) =
-        (text_of(args.bytes()?), text_of(args.bytes()?), args.bytes()?, args.bytes()?);
+    let name = text_of(args.bytes()?);
+    let host = text_of(args.bytes()?);
+    let port = args.bytes()?;
+    let quorum = args.bytes()?;
     let quorum = number(quorum, "ERR Invalid quorum")?;
     let port = number(port, "ERR Invalid port")?;
     let quorum = usize::try_from(quorum).map_err(|_| refused(CommandError::InvalidQuorum))?;
@@ -182,7 +186,8 @@ fn remove(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (name, words) = (text_of(args.bytes()?), texts(args));
+    let name = text_of(args.bytes()?);
+    let words = texts(args);
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let (result, saved) =
         sentinel(cx).change(|machine, cx| machine.set(cx, &name, &words, os::is_executable));
@@ -277,7 +282,8 @@ fn config_set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         }
         seen.push(name);
     }
-    let (config, proof) = (&cx.server.config, cx.proof());
+    let config = &cx.server.config;
+    let proof = cx.proof();
     let (result, saved) = sentinel(cx).change(|machine, cx| {
         // Update the configuration inside the closure, because `change` saves the file right after it.
         machine.set_options(cx, options).map(|()| {
@@ -368,7 +374,8 @@ fn debug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     // As in Redis, an error does not revert the values before it.
     while let Some(name) = args.next_opt() {
-        let (name, value) = (text_of(name), args.next_opt());
+        let name = text_of(name);
+        let value = args.next_opt();
         let result = sentinel(cx).timing(|timing| {
             let (Some(ms), Some(value)) = (timing.find(&name), value) else {
                 return Err(format!("ERR Unknown option or number of arguments for SENTINEL DEBUG '{name}'"));

@@ -32,7 +32,10 @@ fn lastsave(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 /// SHUTDOWN. The client gets a reply only if the shutdown fails.
 fn shutdown(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let mut how = ShutdownOptions::default();
-    let (mut save, mut no_save, mut abort, mut has_options) = (false, false, false, false);
+    let mut save = false;
+    let mut no_save = false;
+    let mut abort = false;
+    let mut has_options = false;
     while !args.is_empty() {
         if args.flag("ABORT") {
             abort = true;

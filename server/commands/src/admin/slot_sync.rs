@@ -38,7 +38,8 @@ pub(super) fn syncslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 /// Deletes the keys of `slots` in standalone mode, where several slots share a table.
 fn trim_partitions(cx: &mut Cx<'_>, slots: &BTreeSet<Slot>) {
-    let (keyspace, selected) = (cx.server.data.keyspace(), cx.keys.db());
+    let keyspace = cx.server.data.keyspace();
+    let selected = cx.keys.db();
     for db in keyspace.dbs() {
         cx.keys.select(db.index());
         for first in keyspace.used_slots(&[db.index()]) {
@@ -70,7 +71,9 @@ fn trimslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let keys_before = cx.server.data.keyspace().len();
     if cx.settings.cluster_enabled {
         for slot in slots {
-            cx.server.migrations.iter().for_each(|migrations| migrations.note_flush(Some(slot)));
+            if let Some(migrations) = &cx.server.migrations {
+            migrations.note_flush(Some(slot));
+            }
             cx.server.data.delete_slot(slot);
         }
     } else {

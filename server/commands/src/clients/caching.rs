@@ -9,7 +9,8 @@ fn parse<'a>(
     args: &mut Args<'a>,
 ) -> Result<(TrackingOptions, Vec<&'a [u8]>, bool), ReplyError> {
     let mut options = TrackingOptions::default();
-    let (mut prefixes, mut has_both) = (Vec::new(), false);
+    let mut prefixes = Vec::new();
+    let mut has_both = false;
     while !args.is_empty() {
         let has_value = args.left() > 1;
         if has_value && args.flag("REDIRECT") {

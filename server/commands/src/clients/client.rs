@@ -139,7 +139,9 @@ fn client_unblock(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     };
     let error = with_error.then(|| ReplyError::fixed("UNBLOCKED client unblocked via CLIENT UNBLOCK"));
     let mut unblocked = false;
-    let (server, stats, proof) = (cx.server.clone(), cx.stats, cx.proof());
+    let server = cx.server.clone();
+    let stats = cx.stats;
+    let proof = cx.proof();
     cx.each_other_client(proof, |thread, conn| {
         if conn.session().id() as i64 == id {
             unblocked = server.data.unblock(proof, stats, conn, error.as_ref())

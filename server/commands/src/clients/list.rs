@@ -23,8 +23,10 @@ struct Lines {
 
 impl Lines {
     fn of(cx: &mut Cx<'_>, is_wanted: impl Fn(&View<'_>) -> bool) -> Lines {
-        let (now_ms, identity) = (cx.real_ms(), cx.settings.identity);
-        let (mut text, mut ranges) = (String::new(), Vec::new());
+        let now_ms = cx.real_ms();
+        let identity = cx.settings.identity;
+        let mut text = String::new();
+        let mut ranges = Vec::new();
         cx.each_client(cx.proof(), |view| {
             if is_wanted(&view) {
                 let start = text.len();
@@ -84,7 +86,8 @@ fn kill(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 /// Closes the connections that match, and returns their number.
 fn close_all(cx: &mut Cx<'_>, filter: &Filter<'_>) -> i64 {
     let mut killed = 0;
-    let (server, proof) = (cx.server.clone(), cx.proof());
+    let server = cx.server.clone();
+    let proof = cx.proof();
     cx.each_other_client(proof, |thread, conn| {
         if filter.matches(&View::of(conn)) {
             server.data.close_asap(proof, thread, conn);

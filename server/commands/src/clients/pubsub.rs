@@ -90,7 +90,8 @@ fn publish_of_sentinel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         let until_ms = os::clock::steady_ms() + REPORT_MS;
         cx.server.acl.sentinel_outdated_until_ms.store(until_ms, std::sync::atomic::Ordering::Relaxed);
     }
-    let (channel, message) = (cx.argv.get(1), cx.argv.get(2));
+    let channel = cx.argv.get(1);
+    let message = cx.argv.get(2);
     let text = std::str::from_utf8(message).ok().filter(|_| channel == Hello::CHANNEL.as_bytes());
     let (Some(watched), Some(notice)) = (cx.server.replication.watched(), text.and_then(Notice::parse))
     else {

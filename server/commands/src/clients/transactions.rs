@@ -151,7 +151,8 @@ fn watch(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if cx.session.multi().is_some() {
         return Err(refuse_in_transaction(cx, ReplyError::WATCH_INSIDE_MULTI));
     }
-    let (db, id) = (cx.session.db(), cx.session.id());
+    let db = cx.session.db();
+    let id = cx.session.id();
     cx.server.data.watches().register(cx.session);
     for key in args.rest() {
         // Removes the key if it has expired. This must not count as a change later.

@@ -57,7 +57,8 @@ pub(crate) fn log_contents(cx: &mut Cx<'_>, key: &[u8]) {
         persistence::rebuild::entry(&mut commands, entry);
     }
     cx.keys.rewrite(&[b"DEL", key]);
-    let (mut rest, mut progress) = (&commands[..], Progress::default());
+    let mut rest = &commands[..];
+    let mut progress = Progress::default();
     while let Ok(Step::Command { consumed }) = progress.advance(rest, &LIMITS) {
         cx.keys.rewrite_with(&[], Argv::new(rest, &progress.ranges));
         rest = &rest[consumed..];

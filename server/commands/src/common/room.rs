@@ -49,7 +49,8 @@ impl<'a> Room<'a> {
         if bytes < CHECKED_BYTES_MIN {
             return Ok(());
         }
-        let (settings, data) = (self.server.settings(), &self.server.data);
+        let settings = self.server.settings();
+        let data = &self.server.data;
         let exceeds_maxmemory = match AtLimit::of(data, &settings) {
             AtLimit::Exempt if !self.must_obey => false,
             AtLimit::Refuse => data.lacks_room_for(bytes),

@@ -62,7 +62,9 @@ pub(super) fn admit(
     access: &SpecialAccess<'_, '_>,
     replies: &mut Replies,
 ) -> ControlFlow<Outcome, Found> {
-    let (server, argv, out) = (&*executor.server, invocation.argv, &mut replies.bytes);
+    let server = &*executor.server;
+    let argv = invocation.argv;
+    let out = &mut replies.bytes;
     let command = match find(session, argv) {
         Ok(command) => command,
         Err((None, _)) if is_http(argv.name()) => return Break(close_http(batch, session)),
@@ -221,7 +223,8 @@ fn check(
     if session.is(SessionFlags::SENTINEL) && shows_data(command) && !command.has(Flags::RUNS_QUEUE) {
         session.deny_sentinel();
     }
-    let (evicted, is_out_of_memory) = (Cell::default(), Cell::default());
+    let evicted = Cell::default();
+    let is_out_of_memory = Cell::default();
     let asking = session.is(SessionFlags::ASKING);
     let checked =
         Checked { server, batch, session, command, flags, argv, target, asking, evicted, is_out_of_memory };

@@ -77,7 +77,8 @@ impl Batch {
         let real_ms = clock::now_ms();
         let now_ms = real_ms + data_clock::offset_ms();
         let settings = server.config.settings_shared();
-        let (is_replica, loading) = (server.data.is_replica(), server.data.loading().get());
+        let is_replica = server.data.is_replica();
+        let loading = server.data.loading().get();
         let mut conditions = Conditions::empty();
         conditions.set(Conditions::CLUSTER, server.cluster.is_some());
         conditions.set(

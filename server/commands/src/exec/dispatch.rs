@@ -349,7 +349,8 @@ impl Executor {
     /// Each lookup incurs three cache misses. Prefetching overlaps the misses of all keys.
     fn prefetch(&mut self, command: &Command, argv: Argv<'_>, db: usize) {
         let Some(db) = self.server.data.keyspace().db(db) else { return };
-        let (mut slots, keys) = (self.places.iter().take(PREFETCHED_MAX), &mut self.prefetched);
+        let mut slots = self.places.iter().take(PREFETCHED_MAX);
+        let keys = &mut self.prefetched;
         keys.clear();
         let _ = command.spec.each_key(argv, |at, _| {
             if let Some(&(_, slot)) = slots.next() {
@@ -367,7 +368,9 @@ impl Executor {
         let rules = batch.rules_for_writes();
         let guards = Guards::none();
         let keys = Keys::new(&self.server.data, &mut self.rng, db, guards, false, rules, &mut self.effects);
-        let (server, stats, timer) = (&self.server, &self.stats, &mut self.timer);
+        let server = &self.server;
+        let stats = &self.stats;
+        let timer = &mut self.timer;
         serve(ServeContext { server, batch, stats, timer }, keys);
         self.effects.add_to_stats(&self.stats);
     }
@@ -413,7 +416,8 @@ fn publish_effects(cx: &mut Cx<'_>, pushes: &mut Vec<u8>) {
     if let Some(term) = cx.batch.commit_term {
         hold_output(cx, term, end);
     }
-    let (server, effects) = (cx.server, cx.keys.effects());
+    let server = cx.server;
+    let effects = cx.keys.effects();
     if !effects.deliveries().is_empty() {
         deliver(&server.mailboxes, cx.session, effects.deliveries(), pushes);
     }

@@ -49,8 +49,8 @@ impl Applier for Importer {
         exclusive: Option<&mut dyn ExclusiveAccess>,
     ) -> Applied {
         self.replies.bytes.clear();
-        let (invocation, access) =
-            (Invocation { argv, slot, large: None }, SpecialAccess { exclusive, busy_server: None });
+        let invocation = Invocation { argv, slot, large: None };
+        let access = SpecialAccess { exclusive, busy_server: None };
         match self.executor.execute(
             &mut self.batch,
             &mut self.session,
@@ -86,6 +86,8 @@ impl Drop for Importer {
         let client = self.session.id();
         let Executor { server, stats, .. } = &self.executor;
         server.mailboxes.post_all(|| Mail::Kill { client });
-        server.migrations.iter().for_each(|migrations| migrations.return_stats(stats.clone()));
+        if let Some(migrations) = &server.migrations {
+        migrations.return_stats(stats.clone());
+        }
     }
 }

@@ -24,8 +24,8 @@ pub(super) fn awaits_backlog(
     if session.must_obey() || server.cluster.is_some() {
         return false;
     }
-    let (set, mark) =
-        (server.data.indexes().current(), session.stale_mark().unwrap_or_else(store::stale_mark));
+    let set = server.data.indexes().current();
+    let mark = session.stale_mark().unwrap_or_else(store::stale_mark);
     let with_backlog = |command, argv| {
         searched(&server.scripts, &set, command, argv)
             .find(|index| server.data.has_backlog_for(index, Fields::All, mark))

@@ -58,7 +58,8 @@ impl JsonReplay {
         };
         // The loader reports a file that cannot be read.
         let base = paths.first().and_then(|path| {
-            let (mut file, mut head) = (storage.read(path).ok()?, [0; 9]);
+            let mut file = storage.read(path).ok()?;
+            let mut head = [0; 9];
             file.read_exact(&mut head).ok().filter(|()| has_magic(&head))?;
             let mut reader = Reader::new(io::Cursor::new(head).chain(file), server.disk.read_options());
             Some(Base::of_rdb(&mut reader, hints))
@@ -125,7 +126,8 @@ impl JsonReplay {
     fn search(&mut self, storage: &impl Storage, from: Place) -> io::Result<()> {
         self.has_searched = true;
         for (number, path) in self.paths.iter().enumerate().skip(from.0) {
-            let (mut file, start) = (storage.read(path)?, if number == from.0 { from.1 } else { 0 });
+            let mut file = storage.read(path)?;
+            let start = if number == from.0 { from.1 } else { 0 };
             io::copy(&mut file.by_ref().take(start), &mut io::sink())?;
             self.boundaries.search(file, (number, start));
         }

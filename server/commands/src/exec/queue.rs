@@ -21,7 +21,8 @@ pub(super) fn takes(session: &Session, command: &Command) -> bool {
 
 /// Adds a command that has passed its checks to a transaction.
 pub(super) fn push(multi: &mut Multi, found: &Found, invocation: &Invocation<'_>, databases: usize) {
-    let (command, argv) = (found.command, invocation.argv);
+    let command = found.command;
+    let argv = invocation.argv;
     if let DatabaseSpec::Selects = command.spec.databases
         && let Some(db) = parse_i64(argv.get(1)).filter(|db| (0..databases as i64).contains(db))
     {

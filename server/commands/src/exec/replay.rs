@@ -129,7 +129,8 @@ impl<'a, S: Storage> Loader<'a, S> {
     ///
     /// Requires: the AOF is open and has no data.
     pub fn replace_blank_aof(&self) -> Result<Files, LoadError> {
-        let (data, exclusive) = (&self.server.data, self.server.gate.enter_exclusive());
+        let data = &self.server.data;
+        let exclusive = self.server.gate.enter_exclusive();
         self.server.disk.aof().switch_off(exclusive.proof());
         data.history().begin(os::random::hex(40));
         data.history().set_unknown(data.is_replica());
@@ -165,7 +166,8 @@ impl<'a, S: Storage> Loader<'a, S> {
             return Ok((End::Open, false));
         }
         let size: u64 = found.files.iter().map(|file| file.size_bytes).sum();
-        let (had_base, had_increment) = (!found.manifest.is_empty(), !found.manifest.incrs.is_empty());
+        let had_base = !found.manifest.is_empty();
+        let had_increment = !found.manifest.incrs.is_empty();
         let write_base =
             |file: &mut <Disk as Storage>::File| self.server.disk.snapshots().write_aof_base(self.sole, file);
         let mut writer =
@@ -271,7 +273,8 @@ impl<'a, S: Storage> Loader<'a, S> {
         let mut reader = AofReader::new(source, offset);
         let mut replies = Replies::default();
         let mut batch = Batch::begin(self.server);
-        let (mut seal, mut prefetcher) = (None, Prefetcher::default());
+        let mut seal = None;
+        let mut prefetcher = Prefetcher::default();
         let mut dictionaries = persistence::aof::dictionary::DictionaryReader::default();
         loop {
             let start = reader.offset();
@@ -340,7 +343,9 @@ impl<'a, S: Storage> Loader<'a, S> {
                 return Err(LoadError::NotRehearsed { file: file.name.clone(), name });
             }
             if !command.is_some_and(|command| command.has(Flags::LOGGED_WITHOUT_DATA)) {
-                seal.iter_mut().for_each(Seal::note_write);
+                if let Some(seal) = &mut seal {
+                seal.note_write();
+                }
             }
             self.server.data.defrag().wait_while_urgent();
             if self
@@ -432,8 +437,8 @@ fn check_failure(
     file: &PlannedFile,
     offset: u64,
 ) -> Result<(), LoadError> {
-    let (command, error) =
-        (failure.command_name(argv), log::error_reply(failure.error.as_bytes()).to_string());
+    let command = failure.command_name(argv);
+    let error = log::error_reply(failure.error.as_bytes()).to_string();
     let kind = failure.error.kind();
     if kind != ErrorKind::State {
         return Err(LoadError::NotApplied { file: file.name.clone(), offset, command, error, kind });

@@ -37,7 +37,8 @@ pub fn check_password(
         address.inspect(|&address| server.acl.failures.forget(address));
         return Ok(user);
     }
-    let (now_ms, settings) = (clock::now_ms(), server.config.settings());
+    let now_ms = clock::now_ms();
+    let settings = server.config.settings();
     let denial = Denial {
         reason: Reason::Auth,
         context,
@@ -111,7 +112,8 @@ pub(crate) fn deny(
     context: Context,
     (denied, object): (DenialReason, &[u8]),
 ) -> Vec<u8> {
-    let (now_ms, settings) = (clock::now_ms(), server.config.settings());
+    let now_ms = clock::now_ms();
+    let settings = server.config.settings();
     let denial = Denial {
         reason: denied.into(),
         context,

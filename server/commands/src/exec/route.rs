@@ -186,7 +186,10 @@ fn count_keys(c: &Checked<'_>, slot: Slot, mut exists: Option<KeyExists<'_>>) ->
     {
         return Ok(Count::default());
     }
-    let (mut count, mut first, mut db, mut is_busy) = (Count::default(), None, c.session.db(), false);
+    let mut count = Count::default();
+    let mut first = None;
+    let mut db = c.session.db();
+    let mut is_busy = false;
     each_command(c, |command, argv, _| {
         match other_database(c, command, argv).filter(|other| *other != db) {
             Some(selected) if command.spec.databases == DatabaseSpec::Selects => db = selected,

@@ -27,7 +27,8 @@ pub(super) struct ServeContext<'a> {
 /// Requires: the effects of the previous command are in the log, and its slots are still locked.
 pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
     let ServeContext { server, batch, stats, mut timer } = tools;
-    let (mut runs, later_batches) = (Runs::default(), &super::LaterBatches::default());
+    let mut runs = Runs::default();
+    let later_batches = &super::LaterBatches::default();
     let mut free = &mut runs.first;
     // Rebinding shortens the lifetime, so that a `Cx` can hold both `keys` and references into a `Run`.
     let mut keys = keys;
@@ -94,7 +95,8 @@ pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
             }
             server.data.waiters().remove(&server.stats, client);
             let reply = std::mem::take(reply.out);
-            let (thread, tracked) = (waiter.session.thread(), keys.effects().invalidations());
+            let thread = waiter.session.thread();
+            let tracked = keys.effects().invalidations();
             let receipt = (!tracked.is_empty()).then(|| server.mailboxes.new_receipt(&waiter.session));
             if let Some(receipt) = receipt.as_ref().map(Arc::downgrade) {
                 server.mailboxes.post(thread, Mail::AwaitReceipt { client, receipt });
@@ -112,7 +114,8 @@ pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
 /// Checks a blocked command like a new one. While it was blocked, ACL rules and settings may have changed, and
 /// its keys may have moved to another node.
 fn check_again(cx: &mut Cx<'_>, waiter: &Waiter) -> Result<(), ReplyError> {
-    let (command, argv) = (cx.command, cx.argv);
+    let command = cx.command;
+    let argv = cx.argv;
     rights::check_permission_now(cx.server, cx.session, command, argv)?;
     if cx.batch.conditions.is_empty() {
         return Ok(());

@@ -20,7 +20,8 @@ pub(crate) fn wait(
     if cx.is_retry {
         return;
     }
-    let (db, client) = (cx.session.db(), cx.session.id());
+    let db = cx.session.db();
+    let client = cx.session.id();
     let mut awaited: Vec<Box<[u8]>> = Vec::with_capacity(keys.len());
     for &key in keys {
         if cx.keys.block(key, client) {
@@ -32,7 +33,8 @@ pub(crate) fn wait(
     places.iter_mut().for_each(|(_, slot)| *slot = cx.server.data.keyspace().partitions().first_slot(*slot));
     places.sort_unstable();
     places.dedup();
-    let (session, command) = (cx.session.copy_for_commands(), cx.command);
+    let session = cx.session.copy_for_commands();
+    let command = cx.command;
     let waiter = Arc::new(Waiter { session, command, argv, awaits, keys: awaited, places, deadline_ms });
     cx.server.data.waiters().add(&cx.server.stats, waiter.clone());
     cx.session.block(waiter);

@@ -10,7 +10,8 @@ figures! {
         let count_links = |machine: &cluster_bus::Machine| 2 * machine.known_nodes().saturating_sub(1) + machine.idle_links();
         let links = server.cluster.as_ref().map_or(0, |cluster| cluster.view(count_links));
         let (input_max, output_max) = server.client_memory.recent_max();
-        let (waiters, pause) = (server.data.waiters().summary(), server.data.holds().summary());
+        let waiters = server.data.waiters().summary();
+        let pause = server.data.holds().summary();
         let (watchers, watched_keys) = server.data.watches().counts();
     } {
         /// Client connections, excluding replicas.

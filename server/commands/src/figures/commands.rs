@@ -44,7 +44,8 @@ figures! {
     }
 
     pub struct Logs(source: &Source<'_>) with {
-        let (logs, settings) = (&source.server.stats.commandlog, source.settings);
+        let logs = &source.server.stats.commandlog;
+        let settings = source.settings;
         let len = |kind| logs.read(kind, |entries| entries.len());
         let last = logs.read(LogKind::Slow, |entries| entries.front().map(|entry| (entry.id, entry.amount)));
         let events = source.server.stats.latency.all();

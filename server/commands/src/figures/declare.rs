@@ -238,7 +238,9 @@ impl<T: Shown> Shown for Option<T> {
     const MEMBERS: &'static [Figure] = T::MEMBERS;
 
     fn show_as(&self, figure: &'static Figure, view: &mut dyn View) {
-        self.iter().for_each(|value| value.show_as(figure, view));
+        if let Some(value) = self {
+        value.show_as(figure, view);
+        }
     }
 }
 

@@ -48,7 +48,8 @@ figures! {
 impl Sample {
     /// Returns the samples, oldest first.
     pub(crate) fn all(source: &Source<'_>) -> Vec<Sample> {
-        let (readings, now_ms) = (source.server.stats.history.readings(), clock::steady_ms());
+        let readings = source.server.stats.history.readings();
+        let now_ms = clock::steady_ms();
         let sample = |(number, reading)| Sample::read(number, reading, readings[..number].last(), now_ms);
         readings.iter().enumerate().map(sample).collect()
     }

@@ -24,7 +24,8 @@ figures! {
     /// Text fields from other sections, exported as Prometheus labels.
     pub struct Description(source: &Source<'_>) with {
         let Source { server, settings, .. } = source;
-        let (has_data, is_valkey) = (server.sentinel.is_none(), settings.identity == Identity::Valkey);
+        let has_data = server.sentinel.is_none();
+        let is_valkey = settings.identity == Identity::Valkey;
     } {
         role: Option<&'static str> = has_data.then(|| if server.data.is_replica() { "slave" } else { "master" })
             => label("role");

@@ -17,8 +17,10 @@ const ALLOCATOR: &str = "mimalloc-3";
 figures! {
     pub struct Memory(source: &Source<'_>) with {
         let Source { server, settings, .. } = source;
-        let (usage, scripts) = (Usage::now(server), &server.scripts);
-        let (libraries, compressed) = (scripts.libraries.current(), Totals::now());
+        let usage = Usage::now(server);
+        let scripts = &server.scripts;
+        let libraries = scripts.libraries.current();
+        let compressed = Totals::now();
     } {
         /// Allocated memory, which maxmemory limits.
         used_memory: u64 = usage.used => gauge("redis_memory_used_bytes");

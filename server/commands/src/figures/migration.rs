@@ -5,7 +5,8 @@ use migration::{Job, Migrations};
 
 figures! {
     pub struct Migration(source: &Source<'_>, migrations: &Migrations) with {
-        let (running, totals) = (migrations.running(), migrations.totals());
+        let running = migrations.running();
+        let totals = migrations.totals();
     } {
         /// Atomic slot migrations in which this node is the source or the target.
         slot_migrations_running: usize = running.len() => gauge("balas_slot_migrations_running");

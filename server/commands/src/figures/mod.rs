@@ -122,7 +122,8 @@ figures! {
 impl Figures {
     /// Reads all metrics, for a client of the HTTP port.
     pub fn of(server: &Server) -> Figures {
-        let (settings, loading) = (server.settings(), server.data.loading().get());
+        let settings = server.settings();
+        let loading = server.data.loading().get();
         Figures::read(&Source {
             server,
             settings: &settings,

@@ -9,9 +9,13 @@ use threads::Loading;
 figures! {
     pub struct Persistence(source: &Source<'_>) with {
         let Source { server, settings, .. } = source;
-        let (saves, aof, progress) = (server.disk.saves(), server.disk.aof(), &server.disk.snapshots().progress);
-        let (snapshot, restore) = (progress.now(), server.data.restore().state());
-        let ((rdb_seconds, rdb_copied_bytes), (aof_seconds, aof_copied_bytes)) = (progress.last(false), progress.last(true));
+        let saves = server.disk.saves();
+        let aof = server.disk.aof();
+        let progress = &server.disk.snapshots().progress;
+        let snapshot = progress.now();
+        let restore = server.data.restore().state();
+        let (rdb_seconds, rdb_copied_bytes) = progress.last(false);
+        let (aof_seconds, aof_copied_bytes) = progress.last(true);
         let preserved = server.disk.preserved();
     } {
         /// Whether commands fail because the dataset is being loaded.
@@ -118,7 +122,8 @@ figures! {
     /// How much of the dataset has been loaded.
     pub struct Load(source: &Source<'_>) with {
         let progress = source.server.disk.saves().loading();
-        let (began_ms, loaded) = (progress.began_ms(), progress.loaded_bytes());
+        let began_ms = progress.began_ms();
+        let loaded = progress.loaded_bytes();
         let elapsed_s = (source.now_ms - began_ms).max(0) as u64 / 1000;
     } {
         loading_start_time: i64 = began_ms / 1000;

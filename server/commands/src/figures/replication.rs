@@ -12,11 +12,14 @@ use std::sync::atomic::Ordering::Relaxed;
 figures! {
     pub struct Replication(source: &Source<'_>) with {
         let Source { server, settings, .. } = source;
-        let (replication, log, history) = (&server.replication, server.data.log(), server.data.history().ids());
+        let replication = &server.replication;
+        let log = server.data.log();
+        let history = server.data.history().ids();
         let address = replication.master();
         let connected = Vec::from_iter(replication.replicas().into_iter().filter(|replica| !replica.snapshot_only));
         let needs_replicas = settings.required_replicas() > 0;
-        let (commits, in_sync) = (server.data.commits(), InSyncReport::read(settings, replication, server.cluster.as_deref()));
+        let commits = server.data.commits();
+        let in_sync = InSyncReport::read(settings, replication, server.cluster.as_deref());
         let has_old_keys = server.cluster.is_some() && replication.may_lack_data() && !server.data.keyspace().is_empty();
         let is_shown = |watched: &Watched<'_>| source.reader == Reader::Sentinel || watched.is_watched();
         let watch_state = |watched: Watched<'_>| match source.reader == Reader::Sentinel {
@@ -85,7 +88,8 @@ figures! {
     /// The metrics that only a replica has.
     pub struct AsReplica(source: &Source<'_>, address: (String, u16)) with {
         let Source { server, settings, .. } = source;
-        let (replication, failure) = (&server.replication, server.replication.failure());
+        let replication = &server.replication;
+        let failure = server.replication.failure();
         let down_since_ms = replication.link_down_since_ms();
     } {
         #[serde(flatten)]
@@ -112,7 +116,8 @@ figures! {
 
     /// The link to the master.
     pub struct Link(source: &Source<'_>, address: (String, u16)) with {
-        let (replication, offset) = (&source.server.replication, source.server.data.log().end());
+        let replication = &source.server.replication;
+        let offset = source.server.data.log().end();
         let is_up = !replication.is_link_down();
     } {
         master_host: String = address.0 => label("master_host");
@@ -138,7 +143,8 @@ figures! {
     /// How much of the master's snapshot has arrived.
     pub struct Transfer(server: &Server) with {
         let transfer = &server.stats.transfer;
-        let (total, read) = (transfer.total_bytes.load(Relaxed), transfer.read_bytes.load(Relaxed));
+        let total = transfer.total_bytes.load(Relaxed);
+        let read = transfer.read_bytes.load(Relaxed);
         // The byte count can include the start of the replication stream, which follows the snapshot.
         let read = if total > 0 { read.min(total) } else { read };
     } {

@@ -72,7 +72,8 @@ figures! {
     }
 
     pub struct Cpu(source: &Source<'_>) with {
-        let (own, children) = (limits::cpu_of_process(), limits::cpu_of_children());
+        let own = limits::cpu_of_process();
+        let children = limits::cpu_of_children();
         let thread = if source.reader == Reader::Http { limits::cpu_of_first_io_thread() } else { limits::cpu_of_thread() };
     } {
         /// System CPU time used by the process.

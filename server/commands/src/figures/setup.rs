@@ -11,7 +11,8 @@ use std::sync::atomic::Ordering::Relaxed;
 figures! {
     /// Lists in this section are space-separated.
     pub struct Setup(source: &Source<'_>) with {
-        let (config, acl) = (&source.server.config, &source.server.acl);
+        let config = &source.server.config;
+        let acl = &source.server.acl;
     } {
         unsaved_directives: String = config.unsaved().join(" ");
         unsaved_users: String = Vec::from_iter(acl.unsaved().iter().map(|name| safe_name(name))).join(" ");

@@ -11,11 +11,15 @@ use std::sync::atomic::Ordering::Relaxed;
 figures! {
     pub struct Stats(source: &Source<'_>) with {
         let server = source.server;
-        let (stats, data, denials) = (&server.stats, &server.data, &server.acl.log);
+        let stats = &server.stats;
+        let data = &server.data;
+        let denials = &server.acl.log;
         let [commands, bytes_in, bytes_out, repl_in_rate, repl_out_rate, cycles, cycle_nanos] = stats.rates();
-        let (repl_in, repl_out) = (stats.sum(|t| &t.repl_in_bytes), stats.sum(|t| &t.repl_out_bytes));
+        let repl_in = stats.sum(|t| &t.repl_in_bytes);
+        let repl_out = stats.sum(|t| &t.repl_out_bytes);
         let kilobytes = |bytes: u64| Decimal(bytes as f64 / 1024.0);
-        let (expiry, tracking) = (stats.expiry.totals(), data.tracking().summary());
+        let expiry = stats.expiry.totals();
+        let tracking = data.tracking().summary();
         let (exceeded_total_micros, exceeded_micros) = data.eviction().exceeded_micros();
         let defrag = data.defrag().figures();
         let fields = stats.expiry.expired_fields();

@@ -8,7 +8,8 @@ use std::sync::atomic::Ordering::Relaxed;
 figures! {
     /// One user's resource usage. IO threads update it at least once per second.
     pub struct User(user: &AclUser) with {
-        let (usage, totals) = (&user.usage, &user.usage.totals);
+        let usage = &user.usage;
+        let totals = &user.usage.totals;
     } {
         #[serde(skip)]
         field: String = safe_name(&user.name).replace(['=', ','], "_") => plain().names_line("user_");

@@ -30,7 +30,8 @@ const GUESSES: [Dialect; 3] = [Dialect::Redis88, Dialect::Redis74, Dialect::Valk
 fn dump_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let compress = cx.settings.rdb_compression;
     let folder = cx.server.disk.saves().dialect();
-    let (own, fork) = (folder.get(cx.settings), folder.fork(cx.settings));
+    let own = folder.get(cx.settings);
+    let fork = folder.fork(cx.settings);
     let payload = cx.keys.get(args.key()?).map(|entry| {
         let value = entry.value();
         let features = Features::of(&value);
@@ -101,7 +102,9 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     cx.keys.effects().note_copy();
     let old = cx.keys.remove(key);
     let old_type = old.as_ref().map(Entry::type_of);
-    old.into_iter().for_each(store::lazyfree::drop_entry);
+    if let Some(old) = old {
+    store::lazyfree::drop_entry(old);
+    }
     if at_ms.is_some_and(|at_ms| is_past(cx, at_ms)) {
         // The key has already expired, so all that remains to be done is to remove the old value.
         if old_type.is_some() {
@@ -132,7 +135,9 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         }
         words[3] = portable.as_ref().map_or(payload, Portable::payload);
         cx.keys.effects().rewrite(cx.session.db(), &words);
-        portable.iter().for_each(|portable| portable.log_rest(cx, key));
+        if let Some(portable) = &portable {
+        portable.log_rest(cx, key);
+        }
     }
     cx.keys.changed(key, Classes::GENERIC, "restore");
     cx.keys.replaced(cx.session.db(), key, old_type, new_type);
@@ -171,7 +176,10 @@ impl<'a> Migration<'a> {
     fn parse(args: &mut Args<'a>) -> Result<Migration<'a>, ReplyError> {
         let (host, port, key) = (args.bytes()?, args.bytes()?, args.bytes()?);
         let (db, timeout) = (args.bytes()?, args.bytes()?);
-        let (mut copy, mut replace, mut auth, mut keys) = (false, false, Vec::new(), vec![key]);
+        let mut copy = false;
+        let mut replace = false;
+        let mut auth = Vec::new();
+        let mut keys = vec![key];
         while !args.is_empty() {
             if args.flag("COPY") {
                 copy = true;
@@ -213,7 +221,8 @@ impl<'a> Migration<'a> {
 
     /// Encodes AUTH and SELECT, if needed. Returns the bytes and the number of commands.
     fn preliminaries(&self, target: &Target) -> (Vec<u8>, usize) {
-        let (mut out, selects) = (Vec::new(), target.db != Some(self.db));
+        let mut out = Vec::new();
+        let selects = target.db != Some(self.db);
         if !self.auth.is_empty() {
             write_command(&mut out, [&[&b"AUTH"[..]], &self.auth[..]].concat().into_iter());
         }
@@ -300,7 +309,8 @@ fn exchange<'a>(
         target.reported = migration.ask_dialect(peer).map_err(|_| "reading")?;
     }
     let (mut out, mut preliminaries) = migration.preliminaries(target);
-    let (mut keys, mut is_ready) = (migration.keys.clone(), true);
+    let mut keys = migration.keys.clone();
+    let mut is_ready = true;
     loop {
         let restore = |key| migration.restore(cx, key, target, &mut out).map(|feature| (key, feature));
         let sent: Vec<_> = keys.drain(..).filter_map(restore).collect();
@@ -322,12 +332,14 @@ fn exchange<'a>(
                 }
                 Some(error) => match feature.filter(|feature| !feature.fits(Dialect::Redis72)) {
                     Some(feature) => {
-                        let (has, servers) = (feature.describe(key.escape_ascii()), feature.servers());
+                        let has = feature.describe(key.escape_ascii());
+                        let servers = feature.servers();
                         replies.refuse(&format!("{error} (the {has}, which need {servers})"));
                     }
                     None => match cx.keys.peek(key).and_then(|entry| entry.type_of().module()) {
                         Some(module) => {
-                            let (key, name) = (key.escape_ascii(), module.name());
+                            let key = key.escape_ascii();
+                            let name = module.name();
                             replies.refuse(&format!("{error} (the key '{key}' needs the module '{name}')"));
                         }
                         None => replies.refuse(error),

@@ -74,7 +74,9 @@ fn rename_key(cx: &mut Cx<'_>, args: &mut Args<'_>, may_replace: bool) -> Result
         return Ok(false);
     }
     if let Some(entry) = cx.keys.remove(from) {
-        cx.keys.remove(to).into_iter().for_each(store::lazyfree::drop_entry);
+        if let Some(old) = cx.keys.remove(to) {
+        store::lazyfree::drop_entry(old);
+        }
         let db = cx.keys.db();
         cx.keys.insert_as_new(db, entry.renamed(to));
     }
@@ -132,7 +134,8 @@ fn move_key(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn copy(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (from_key, to_key) = (args.key()?, args.key()?);
     let from = cx.keys.db();
-    let (mut to, mut replaces) = (from, false);
+    let mut to = from;
+    let mut replaces = false;
     while !args.is_empty() {
         if args.flag("REPLACE") {
             replaces = true;
@@ -160,8 +163,11 @@ fn copy(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         cx.reply.integer(0);
         return Ok(());
     }
-    cx.keys.in_database(to, |keys| keys.remove(to_key)).into_iter().for_each(store::lazyfree::drop_entry);
-    let (new_type, copied) = (copied.type_of(), payload::separate(cx, to_key, &copied).unwrap_or(copied));
+    if let Some(old) = cx.keys.in_database(to, |keys| keys.remove(to_key)) {
+    store::lazyfree::drop_entry(old);
+    }
+    let new_type = copied.type_of();
+    let copied = payload::separate(cx, to_key, &copied).unwrap_or(copied);
     cx.keys.insert_as_new(to, copied);
     cx.keys.count_changes(1);
     cx.keys.event_in(to, Classes::NEW, "new", to_key);

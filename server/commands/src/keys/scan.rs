@@ -25,7 +25,8 @@ fn keys(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let pattern = args.bytes()?;
     cx.stop_other_threads()?;
     cx.keys.unlock();
-    let (start, mut count) = (cx.reply.out.len(), 0);
+    let start = cx.reply.out.len();
+    let mut count = 0;
     let rules = *cx.keys.rules();
     let Some(db) = cx.server.data.keyspace().db(cx.keys.db()) else { return Err(ReplyError::INVALID_DB) };
     for slot in db.visible_slots(slots_of(Some(pattern))) {
@@ -79,7 +80,8 @@ impl UsageSample {
 
     fn parse(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<UsageSample, ReplyError> {
         let mut number = || args.i64_in(1..=i64::MAX, ReplyError::SYNTAX).map(|number| number as u64);
-        let (one_in, certain_bytes) = (number()?, number()?);
+        let one_in = number()?;
+        let certain_bytes = number()?;
         let readable = readable_patterns(cx, args);
         Ok(UsageSample { one_in, certain_bytes, readable, rng: cx.keys.rng().fork() })
     }
@@ -87,7 +89,8 @@ impl UsageSample {
     /// If the key is sampled, writes its name, type, size, expiry time and sampling weight, and returns true. Writes an
     /// empty array instead if the client may not read the key.
     fn write(&mut self, entry: &Entry, reply: &mut Reply<'_>) -> bool {
-        let (name, bytes) = (entry.key(), entry.memory_bytes() as u64);
+        let name = entry.key();
+        let bytes = entry.memory_bytes() as u64;
         let is_readable =
             self.readable.as_ref().is_none_or(|all| all.iter().any(|pattern| glob::matches(pattern, name)));
         // An unreadable key is sampled at a fixed rate, so that its size does not leak.
@@ -142,7 +145,9 @@ fn scan_with(
 ) -> Result<FoundKeys, ReplyError> {
     let is_valkey = cx.settings.identity == Identity::Valkey;
     cx.keys.unlock();
-    let (mut found, mut items, mut expired_keys) = (Vec::new(), 0, Vec::new());
+    let mut found = Vec::new();
+    let mut items = 0;
+    let mut expired_keys = Vec::new();
     let rules = *cx.keys.rules();
     let Some(db) = cx.server.data.keyspace().db(cx.keys.db()) else { return Err(ReplyError::INVALID_DB) };
     let next = db.scan(cursor, &slots, options.count, |entry| {

@@ -245,7 +245,8 @@ impl Texts {
 /// Returns the elements of the value at `key`. If a list or a sorted set is not to be sorted, returns only
 /// the wanted elements, in reverse order for DESC.
 fn elements(cx: &mut Cx<'_>, key: &[u8], options: &Options<'_>) -> Result<Texts, ReplyError> {
-    let (unsorted, now_ms) = (options.unsorted, cx.keys.hides_before_ms());
+    let unsorted = options.unsorted;
+    let now_ms = cx.keys.hides_before_ms();
     if options.store.is_some() && cx.keys.peek(key).is_some_and(|entry| entry.type_of() == Type::Set) {
         cx.keys.expire_all_fields(key);
     }
@@ -355,7 +356,8 @@ fn by_text(cx: &mut Cx<'_>, texts: &Texts, options: &Options<'_>, wanted: Range<
         let keyed = all.map(|i| (prefix(texts.get(i)), i)).collect();
         return sorted_texts(keyed, texts, options.descending, wanted);
     };
-    let (mut weights, mut keyed) = (Texts::default(), Vec::with_capacity(texts.len()));
+    let mut weights = Texts::default();
+    let mut keyed = Vec::with_capacity(texts.len());
     // A list can contain the same element many times. Store a long weight only once.
     const LONG_BYTES: usize = 256;
     let mut firsts = HashMap::default();
@@ -407,7 +409,9 @@ fn sort_generic(cx: &mut Cx<'_>, args: &mut Args<'_>, may_store: bool) -> Handle
         && (options.store.is_some() || cx.in_script)
         && cx.keys.peek(key).is_some_and(|e| e.type_of() == Type::Set)
     {
-        (options.unsorted, options.alpha, options.by) = (false, true, None);
+        options.unsorted = false;
+        options.alpha = true;
+        options.by = None;
     }
     let texts = elements(cx, key, &options)?;
     let is_cut = options.unsorted && cx.keys.held(key).is_some_and(|entry| entry.type_of() != Type::Set);
@@ -454,7 +458,8 @@ fn store<'t>(
 ) -> HandlerResult {
     // With GET, the result can be far larger than the dataset. Results up to this size need only the normal OOM check.
     const ADMITTED_BYTES: usize = 64 << 20;
-    let (mut found, mut admitted_bytes) = (Texts::default(), ADMITTED_BYTES);
+    let mut found = Texts::default();
+    let mut admitted_bytes = ADMITTED_BYTES;
     for element in sorted {
         if options.get.is_empty() {
             found.push(element);
@@ -485,7 +490,8 @@ fn sort_ro(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 /// Finds the key after STORE. The last STORE counts.
 fn stored_key(argv: Argv<'_>, f: &mut dyn FnMut(usize, KeyFlags)) {
-    let (mut at, mut found) = (2, None);
+    let mut at = 2;
+    let mut found = None;
     while at < argv.len() {
         let is = |word: &str| argv.get(at).eq_ignore_ascii_case(word.as_bytes());
         at += if is("LIMIT") {

@@ -63,7 +63,9 @@ pub(super) fn start(
     let mut session = cx.session.copy_for_commands();
     session.attach_debugger(cx.session.take_debugger().ok_or(NO_RESOURCES)?);
     let eval = Eval { session, command: cx.command, argv: argv.into(), numkeys, script, read_only };
-    let (server, thread, client) = (cx.server.clone(), cx.session.thread(), cx.session.id());
+    let server = cx.server.clone();
+    let thread = cx.session.thread();
+    let client = cx.session.id();
     let spawned = std::thread::Builder::new().name("debugger".into()).spawn(move || {
         log::notice("Debugging eval session started on a copy of its keys");
         let reply = eval.run_on_copy_of(&server);
@@ -80,10 +82,14 @@ impl Eval {
     /// Runs the script, and returns its reply.
     fn run_on_copy_of(mut self, original: &Arc<Server>) -> Vec<u8> {
         let sandbox = Sandbox::new(original.clone());
-        let (server, argv, db) = (&sandbox.server, self.argv.as_argv(), self.session.db());
-        let (names, args) = (argv.tail(3).head(self.numkeys), argv.tail(3 + self.numkeys));
-        let (mut rng, mut effects, mut out) =
-            (fastrand::Rng::with_seed(os::random::seed()), Effects::default(), Vec::new());
+        let server = &sandbox.server;
+        let argv = self.argv.as_argv();
+        let db = self.session.db();
+        let names = argv.tail(3).head(self.numkeys);
+        let args = argv.tail(3 + self.numkeys);
+        let mut rng = fastrand::Rng::with_seed(os::random::seed());
+        let mut effects = Effects::default();
+        let mut out = Vec::new();
         // This also waits for the client's IO thread to finish its batch and send the replies to earlier commands.
         let exclusive = original.gate.enter_exclusive();
         let batch = Batch::begin(original);

@@ -106,7 +106,8 @@ fn flush(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn list(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (mut with_code, mut pattern) = (false, None);
+    let mut with_code = false;
+    let mut pattern = None;
     while let Some(word) = args.next_opt() {
         if !with_code && word.eq_ignore_ascii_case(b"WITHCODE") {
             with_code = true;

@@ -55,14 +55,19 @@ pub(super) fn run(cx: &mut Cx<'_>, task: &Task<'_>) -> Result<(), ReplyError> {
         return Err(ReplyError::NEEDS_EXCLUSIVE);
     }
     check_may_run(cx, task)?;
-    let (db, resp, was_in_transaction) = (cx.session.db(), cx.reply.resp, cx.in_transaction);
-    let (rules, earlier) = (*cx.keys.rules(), (cx.session.failures().len(), cx.keys.changes()));
+    let db = cx.session.db();
+    let resp = cx.reply.resp;
+    let was_in_transaction = cx.in_transaction;
+    let rules = *cx.keys.rules();
+    let earlier = (cx.session.failures().len(), cx.keys.changes());
     cx.in_transaction = true;
     cx.in_script = true;
     let mut run = Run::new(cx, task);
     if let Code::Script(script) = task.code {
         run.debugger = run.cx.session.take_debugger();
-        run.debugger.iter_mut().for_each(|debugger| debugger.begin(script.code()));
+        if let Some(debugger) = &mut run.debugger {
+        debugger.begin(script.code());
+        }
     }
     let job = Job { code: task.code, keys: task.keys, args: task.args };
     let server = run.cx.server;
@@ -424,7 +429,8 @@ impl<'r, 'c> Run<'r, 'c> {
     /// see another command's partial effects.
     #[cold]
     fn refuse_beyond_reach(&self, command: &Command) -> CallResult {
-        let (script, name) = (self.task.name(), &command.full_name);
+        let script = self.task.name();
+        let name = &command.full_name;
         log::warning(&format!(
             "The script {script} called '{name}' in a way that static analysis did not predict, so the call was \
              rejected. This is a bug in Balas: please report it with the script."
@@ -444,7 +450,8 @@ impl<'r, 'c> Run<'r, 'c> {
             elapsed.as_millis(),
             task.name()
         ));
-        let (name, from_master) = (task.name().into_owned(), self.cx.session.must_obey());
+        let name = task.name().into_owned();
+        let from_master = self.cx.session.must_obey();
         let slow = Arc::new(SlowRun::new(name, task.is_eval(), from_master, task.argv.into(), self.started));
         if self.wrote {
             slow.note_write();

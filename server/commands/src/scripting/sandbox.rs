@@ -92,7 +92,9 @@ impl Sandbox {
         let Some(original) = self.original.data.keyspace().db(db) else { return };
         for key in names.filter(|key| self.is_first_access(db, key)) {
             let entry = original.lock(Slot::of(key)).get(key).map(|entry| entry.copied(key));
-            entry.into_iter().for_each(|entry| copy.insert_entry(db, entry));
+            if let Some(entry) = entry {
+            copy.insert_entry(db, entry);
+            }
         }
     }
 

@@ -24,7 +24,8 @@ fn attempt(cx: &mut Cx<'_>, argv: Argv<'_>) -> HandlerResult {
     let command =
         table().original(argv.name()).map(|command| command.subcommand(argv.get(1)).unwrap_or(command));
     let command = command.filter(|command| command.spec.arity_fits(argv)).ok_or(ReplyError::SYNTAX)?;
-    let (start, earlier_failures) = (cx.reply.out.len(), cx.session.failures().len());
+    let start = cx.reply.out.len();
+    let earlier_failures = cx.session.failures().len();
     let outer = std::mem::replace(&mut cx.command, command);
     call(cx, command, argv);
     cx.keys.focus(None);

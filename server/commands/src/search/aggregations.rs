@@ -18,7 +18,9 @@ fn owner(cx: &Cx<'_>) -> CursorOwner {
 }
 
 fn aggregate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (query, user, resp) = (query::<Aggregation>(cx, args)?, owner(cx), cx.reply.resp);
+    let query = query::<Aggregation>(cx, args)?;
+    let user = owner(cx);
+    let resp = cx.reply.resp;
     run(cx, &query.index.clone(), move |searches, place, out| {
         let Some(options) = query.request.cursor else {
             let table = searches.aggregate(&query, place)?;
@@ -64,7 +66,8 @@ pub(crate) fn reply_hybrid(
     out: &mut Vec<u8>,
     resp: Resp,
 ) -> Result<(), SearchError> {
-    let (start, table) = (clock::monotonic(), searches.hybrid(query, place)?);
+    let start = clock::monotonic();
+    let table = searches.hybrid(query, place)?;
     let time_ms = (clock::monotonic() - start).as_secs_f64() * 1e3;
     Ok(table.reply_as_hybrid(time_ms, out, resp, &|| query.deadline.has_passed())?)
 }
@@ -72,14 +75,16 @@ pub(crate) fn reply_hybrid(
 fn hybrid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let index = find(cx, args, Use::Search)?;
     let query = hybrid_query(cx, args, index)?;
-    let (user, resp) = (owner(cx), cx.reply.resp);
+    let user = owner(cx);
+    let resp = cx.reply.resp;
     run(cx, &query.index.clone(), move |searches, place, out| {
         let is_late = &|| query.deadline.has_passed();
         let Some(options) = query.request.cursor else {
             return reply_hybrid(searches, &query, place, out, resp);
         };
         // As in Redis, each search gets a cursor, and nothing is fused.
-        let (pages, mut reply) = (searches.search_both(&query, place)?, Reply::new(out, resp));
+        let pages = searches.search_both(&query, place)?;
+        let mut reply = Reply::new(out, resp);
         reply.map(3);
         let mut last_id = None;
         for (search, name) in ["SEARCH", "VSIM"].into_iter().enumerate() {
@@ -100,7 +105,8 @@ fn hybrid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 /// Parses an index name and a cursor ID into a query whose `request` is the ID.
 fn cursor_query(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<Query<u64>, ReplyError> {
-    let (index, patterns) = (find(cx, args, Use::Search)?, readable_patterns(cx, args));
+    let index = find(cx, args, Use::Search)?;
+    let patterns = readable_patterns(cx, args);
     let request = args.u64().map_err(|_| ReplyError::fixed("Bad cursor ID"))?;
     // The alias may point to a different index than when the cursor was opened.
     let is_alias = args.argv().get(2) != index.definition.name();
@@ -109,7 +115,9 @@ fn cursor_query(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<Query<u64>, Repl
 }
 
 fn read_cursor(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (query, user, resp) = (cursor_query(cx, args)?, owner(cx), cx.reply.resp);
+    let query = cursor_query(cx, args)?;
+    let user = owner(cx);
+    let resp = cx.reply.resp;
     // Clients repeat the options of WITHCURSOR.
     if args.flag("MAXIDLE") {
         args.u64()?;

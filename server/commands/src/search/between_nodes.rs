@@ -46,7 +46,8 @@ fn shard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         Profile::NAME => answer::<Profile>,
         _ => return Err(ReplyError::SYNTAX),
     };
-    let (name, version) = (args.bytes()?, args.u64()?);
+    let name = args.bytes()?;
+    let version = args.u64()?;
     let index =
         set.get(name).filter(|index| index.version == version).ok_or(SearchError::OtherIndex)?.clone();
     answer(cx, args, index)

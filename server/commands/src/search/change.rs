@@ -64,7 +64,8 @@ pub(super) fn change_index(
     args: &Args<'_>,
     edit: impl FnOnce(&Catalog, &Definition) -> Result<Vec<Edit>, ReplyError> + Send + 'static,
 ) -> HandlerResult {
-    let (name, db) = (args.argv().get(1).to_vec(), cx.session.db());
+    let name = args.argv().get(1).to_vec();
+    let db = cx.session.db();
     change(cx, args, &[args.argv().get(1)], move |set| {
         let index = set.resolve(&name).filter(|_| db == 0).ok_or_else(|| unknown_index(&name))?;
         Ok((edit(&set.catalog, &index.definition)?, None))

@@ -31,7 +31,8 @@ pub(super) fn unknown_index(name: &[u8]) -> ReplyError {
 
 /// Parses an index name or alias, and returns the index if the client may use it. Only database 0 has indexes.
 pub(super) fn find(cx: &Cx<'_>, args: &mut Args<'_>, purpose: Use) -> Result<Arc<LiveIndex>, ReplyError> {
-    let (name, set) = (args.bytes()?, cx.server.data.indexes().current());
+    let name = args.bytes()?;
+    let set = cx.server.data.indexes().current();
     let index = set.resolve(name).filter(|_| cx.session.db() == 0).ok_or_else(|| unknown_index(name))?;
     if let Use::Search = purpose {
         index.note_use();
@@ -51,10 +52,11 @@ pub(super) fn query_of<Q: Question>(
     args: &mut Args<'_>,
     index: Arc<LiveIndex>,
 ) -> Result<Query<Q>, ReplyError> {
-    let (patterns, mut words) = (crate::common::readable_patterns(cx, args), args.rest().collect::<Vec<_>>());
+    let patterns = crate::common::readable_patterns(cx, args);
+    let mut words = args.rest().collect::<Vec<_>>();
     // Pass the settings as arguments so that they reach all shards. A later DIALECT overrides the default.
-    let (mut settings, dialect) =
-        (Q::node_options(cx.settings).to_args(), cx.settings.search_default_dialect);
+    let mut settings = Q::node_options(cx.settings).to_args();
+    let dialect = cx.settings.search_default_dialect;
     if Q::HAS_DIALECT && dialect != 1 {
         settings.extend(["DIALECT".into(), dialect.to_string().into()]);
     }
@@ -130,13 +132,17 @@ pub(super) fn reply_later(
 fn slow_log_entry(cx: &Cx<'_>) -> Option<impl FnOnce() + Send + use<>> {
     let slower_than = u64::try_from(cx.settings.slowlog_slower_than_micros).ok();
     let slower_than = slower_than.filter(|_| cx.command.has(command_table::Flags::READONLY))?;
-    let (server, command, args) = (cx.server.clone(), cx.command, ArgVec::from_iter(cx.argv.iter()));
-    let (peer, name) = (cx.session.peer().to_owned(), cx.session.name().to_owned());
+    let server = cx.server.clone();
+    let command = cx.command;
+    let args = ArgVec::from_iter(cx.argv.iter());
+    let peer = cx.session.peer().to_owned();
+    let name = cx.session.name().to_owned();
     let start = cx.timer.mark();
     Some(move || {
         let micros = (clock::monotonic() - start).as_micros() as u64;
         if micros >= slower_than {
-            let (call, amount) = ((command, args.as_argv()), (LogKind::Slow, micros));
+            let call = (command, args.as_argv());
+            let amount = (LogKind::Slow, micros);
             server.stats.commandlog.note(&server.settings(), clock::now_ms(), call, (&peer, &name), amount);
         }
     })

@@ -35,7 +35,8 @@ fn create(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn alter(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (_index, skips_scan) = (args.bytes()?, args.flag("SKIPINITIALSCAN"));
+    let _index = args.bytes()?;
+    let skips_scan = args.flag("SKIPINITIALSCAN");
     let words = ArgVec::from_iter(args.rest());
     change_index(cx, args, move |_, definition| {
         let mut edits =
@@ -46,12 +47,14 @@ fn alter(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn dropindex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (name, deletes) = (args.bytes()?, args.flag("DD"));
+    let name = args.bytes()?;
+    let deletes = args.flag("DD");
     remove(cx, args, name, deletes)
 }
 
 fn drop_with_keys(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (name, keeps) = (args.bytes()?, args.flag("KEEPDOCS"));
+    let name = args.bytes()?;
+    let keeps = args.flag("KEEPDOCS");
     remove(cx, args, name, !keeps)
 }
 
@@ -89,7 +92,8 @@ fn remove(cx: &mut Cx<'_>, args: &mut Args<'_>, name: &[u8], deletes: bool) -> H
 
 /// Points an alias at an index. This needs permission to change both its old and its new index.
 fn set_alias(cx: &mut Cx<'_>, args: &mut Args<'_>, replaces: bool) -> HandlerResult {
-    let (names, db) = ([args.bytes()?, args.bytes()?], cx.session.db());
+    let names = [args.bytes()?, args.bytes()?];
+    let db = cx.session.db();
     let [alias, name] = names.map(Vec::from);
     if *alias >= *FIRST_RESERVED_ALIAS {
         return Err(ReplyError::fixed("ERR This alias name is reserved"));
@@ -119,7 +123,8 @@ fn aliasdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn aliaslist(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (name, set) = (args.bytes()?, cx.server.data.indexes().current());
+    let name = args.bytes()?;
+    let set = cx.server.data.indexes().current();
     let index = set.get(name).filter(|_| cx.session.db() == 0).ok_or_else(|| unknown_index(name))?;
     rights::check(cx, args, &index.definition, Use::Inspect)?;
     cx.reply.set(set.catalog.names_for(Kind::Alias, name).count());

@@ -12,7 +12,8 @@ use search::{Aggregation, Request, SpellCheck, TagValues};
 use std::slice;
 
 fn search(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (query, resp) = (query::<Request>(cx, args)?, cx.reply.resp);
+    let query = query::<Request>(cx, args)?;
+    let resp = cx.reply.resp;
     run(cx, &query.index.clone(), move |searches, place, out| reply_page(searches, &query, place, out, resp))
 }
 
@@ -32,7 +33,8 @@ fn reply_page(
 fn explain<const AS_LINES: bool>(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     // This needs `Inspect` permission, because the query tree reveals synonyms.
     let index = find(cx, args, Use::Inspect)?;
-    let (query, resp) = (query_of::<Request>(cx, args, index)?, cx.reply.resp);
+    let query = query_of::<Request>(cx, args, index)?;
+    let resp = cx.reply.resp;
     run(cx, &query.index.clone(), move |_, _, out| {
         let text = query.request.explain(&query.index.definition, &|| query.deadline.has_passed())?;
         let mut reply = Reply::new(out, resp);
@@ -47,7 +49,8 @@ fn explain<const AS_LINES: bool>(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Handle
 }
 
 fn profile(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (index, resp) = (find(cx, args, Use::Inspect)?, cx.reply.resp);
+    let index = find(cx, args, Use::Inspect)?;
+    let resp = cx.reply.resp;
     index.note_use();
     let kind = args.bytes()?.to_ascii_uppercase();
     // LIMITED is accepted and ignored, because profiles never list the terms that a pattern expands to.
@@ -94,14 +97,16 @@ fn profile(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn tag_values(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (query, is_resp3) = (query::<TagValues>(cx, args)?, cx.reply.resp == Resp::V3);
+    let query = query::<TagValues>(cx, args)?;
+    let is_resp3 = cx.reply.resp == Resp::V3;
     run(cx, &query.index.clone(), move |searches, place, out| {
         searches.ask(&query, place).map(|shards| TagValues::reply(shards, out, is_resp3))
     })
 }
 
 fn spell_check(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (query, is_resp3) = (query::<SpellCheck>(cx, args)?, cx.reply.resp == Resp::V3);
+    let query = query::<SpellCheck>(cx, args)?;
+    let is_resp3 = cx.reply.resp == Resp::V3;
     let set = cx.server.data.indexes().current();
     let dictionary = |name: &Vec<u8>| {
         rights::check_prefixes(cx, args, std::slice::from_ref(name), Use::Inspect)?;
@@ -111,7 +116,8 @@ fn spell_check(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let included = query.request.included.iter().map(dictionary).collect::<Result<Vec<_>, _>>()?;
     let excluded = query.request.excluded.iter().map(dictionary).collect::<Result<Vec<_>, _>>()?;
     run(cx, &query.index.clone(), move |searches, place, out| {
-        let (shards, is_late) = (searches.ask(&query, place)?, || query.deadline.has_passed());
+        let shards = searches.ask(&query, place)?;
+        let is_late = || query.deadline.has_passed();
         let included = Vec::from_iter(included.iter().flat_map(|list| list.terms()));
         let is_excluded = |word: &[u8]| excluded.iter().any(|list| list.contains(word));
         Ok(query.request.reply(shards, &included, &is_excluded, &is_late, out, is_resp3)?)
@@ -120,8 +126,8 @@ fn spell_check(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn info(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let index = find(cx, args, Use::Inspect)?;
-    let (is_resp3, deadline) =
-        (cx.reply.resp == Resp::V3, Deadline::of_client(cx.session, cx.settings.search_timeout_ms));
+    let is_resp3 = cx.reply.resp == Resp::V3;
+    let deadline = Deadline::of_client(cx.session, cx.settings.search_timeout_ms);
     // Hide the last indexing error unless the user may search: it can quote a value, and FT.INFO is not in `@read`.
     let shows_values = rights::may_run(cx, "ft.search", &index.definition, Use::Inspect);
     run(cx, &index.clone(), move |searches, place, out| {

@@ -33,8 +33,9 @@ impl<'m> Suggestion<'m> {
     fn read((element, score): (Element<'m>, f64)) -> Option<Suggestion<'m>> {
         let (Element::Bytes(member), 0.0) = (element, score) else { return None };
         let mut parts = member.splitn(3, |&byte| byte == 0);
-        let (folded, text, (weight, payload)) =
-            (parts.next()?, parts.next()?, parts.next()?.split_first_chunk()?);
+        let folded = parts.next()?;
+        let text = parts.next()?;
+        let (weight, payload) = parts.next()?.split_first_chunk()?;
         Some(Suggestion { member, folded, text, weight: f32::from_le_bytes(*weight), payload })
     }
 
@@ -79,9 +80,11 @@ fn split_letter(text: &[u8]) -> (&[u8], &[u8]) {
 /// Returns the rank ranges for all prefixes within one edit of `prefix`. Only characters that some member has at the
 /// edited position are tried.
 fn fuzzy_ranks(set: &ZSetValue, prefix: &[u8]) -> Vec<Range<usize>> {
-    let (mut found, mut rest) = (Vec::new(), prefix);
+    let mut found = Vec::new();
+    let mut rest = prefix;
     while !rest.is_empty() {
-        let (head, after) = (&prefix[..prefix.len() - rest.len()], split_letter(rest).1);
+        let head = &prefix[..prefix.len() - rest.len()];
+        let after = split_letter(rest).1;
         found.push(ranks_of(set, &[head, after].concat()));
         let mut ranks = ranks_of(set, head);
         while let Some(next) = ranks.next().and_then(|rank| Suggestion::read(set.by_rank(rank)?)) {
@@ -103,7 +106,8 @@ fn best<'s>(
     prefix: &[u8],
     count: usize,
 ) -> Vec<(f32, Suggestion<'s>)> {
-    let (mut best, mut end) = (Vec::new(), 0);
+    let mut best = Vec::new();
+    let mut end = 0;
     let trim = |best: &mut Vec<(f32, _)>| {
         best.sort_by(|a, b| b.0.total_cmp(&a.0));
         best.truncate(count);
@@ -147,13 +151,17 @@ fn sugadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     let mut set = cx.keys.get_or_create::<ZSetValue>(key)?;
     set.insert(&new, 0.0, &cx.settings.limits);
-    old.iter().for_each(|old| _ = set.remove(old));
+    if let Some(old) = &old {
+    set.remove(old);
+    }
     cx.reply.integer(set.len() as i64);
     drop(set);
     cx.keys.changed(key, Classes::ZSET, "zadd");
     // Log ZADD before ZREM, so that a key with a single member is not deleted and keeps its expiry.
     cx.keys.effects().rewrite(cx.session.db(), &[b"ZADD", key, b"0", &new]);
-    old.iter().for_each(|old| cx.keys.effects().rewrite(cx.session.db(), &[b"ZREM", key, old]));
+    if let Some(old) = &old {
+    cx.keys.effects().rewrite(cx.session.db(), &[b"ZREM", key, old]);
+    }
     Ok(())
 }
 
@@ -181,8 +189,12 @@ fn suglen(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn sugget(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, prefix) = (args.key()?, lower_case(args.bytes()?.to_vec()));
-    let (mut is_fuzzy, mut with_scores, mut with_payloads, mut count) = (false, false, false, 5);
+    let key = args.key()?;
+    let prefix = lower_case(args.bytes()?.to_vec());
+    let mut is_fuzzy = false;
+    let mut with_scores = false;
+    let mut with_payloads = false;
+    let mut count = 5;
     while let Some(option) = args.next_opt() {
         match &option.to_ascii_uppercase()[..] {
             b"FUZZY" if prefix.len() > FUZZY_BYTES_MAX => {

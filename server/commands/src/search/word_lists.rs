@@ -11,7 +11,8 @@ const FULL: ReplyError = ReplyError::fixed(
 );
 
 fn synupdate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (_index, group) = (args.bytes()?, args.bytes()?.to_vec());
+    let _index = args.bytes()?;
+    let group = args.bytes()?.to_vec();
     // Synonyms are expanded at query time, so there is no scan to skip.
     args.flag("SKIPINITIALSCAN");
     let terms: Vec<_> = args.rest().map(|term| search::lower_case(term.to_vec())).collect();
@@ -34,7 +35,8 @@ fn syndump(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn change_dictionary(cx: &mut Cx<'_>, args: &mut Args<'_>, adds: bool) -> HandlerResult {
-    let (name, terms) = (args.bytes()?.to_vec(), Vec::from_iter(args.rest().map(Vec::from)));
+    let name = args.bytes()?.to_vec();
+    let terms = Vec::from_iter(args.rest().map(Vec::from));
     rights::check_prefixes(cx, args, std::slice::from_ref(&name), Use::Change)?;
     change(cx, args, &[], move |set| {
         let (edits, count) =

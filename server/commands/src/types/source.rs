@@ -81,7 +81,8 @@ impl<'k> Source<'k> {
         other: Option<Source<'_>>,
         mut show: impl FnMut((Element<'k>, f64)) -> ControlFlow<()>,
     ) {
-        let (mut batch, mut left) = (Vec::with_capacity(ZSetValue::PREFETCHED), self.len());
+        let mut batch = Vec::with_capacity(ZSetValue::PREFETCHED);
+        let mut left = self.len();
         self.each(|pair| {
             batch.push(pair);
             left -= 1;

@@ -85,7 +85,8 @@ fn log<'n, T: TimedCommands>(
     if !cx.keys.is_logged() {
         return;
     }
-    let (db, mut number) = (cx.keys.db(), itoa::Buffer::new());
+    let db = cx.keys.db();
+    let mut number = itoa::Buffer::new();
     if cx.server.replication.wraps(T::FEATURE) {
         // Wrap the command so that an older replica ignores it, instead of discarding the enclosing transaction.
         let emit = |words: &[&[u8]]| cx.keys.effects().rewrite(db, words);
@@ -182,7 +183,8 @@ pub(super) fn reply_expiry<T: Timed>(
 ) -> HandlerResult {
     // Redis rounds a fraction of a second up, Valkey to the nearest second.
     let rounding_ms = if is_of_valkey::<T>(cx) { unit.ms() / 2 } else { unit.ms() - 1 };
-    let (base_ms, now_ms) = (unit.base_ms(cx.now_ms), cx.keys.hides_before_ms());
+    let base_ms = unit.base_ms(cx.now_ms);
+    let now_ms = cx.keys.hides_before_ms();
     let value = cx.keys.typed::<T>(key)?;
     cx.reply.array(fields.len());
     for name in fields.iter() {

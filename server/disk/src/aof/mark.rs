@@ -54,7 +54,8 @@ impl SyncMark {
     }
 
     pub(super) fn advance(&self, writer: &AofWriter<Disk>) {
-        let (end, mut state) = (End::of(writer), self.0.lock());
+        let end = End::of(writer);
+        let mut state = self.0.lock();
         if !writer.is_waiting() && end != state.end {
             (state.end, state.is_synced) = (end, false);
             state.file.take_if(|file| end.write(file).is_err());

@@ -150,7 +150,8 @@ impl Aof {
             writer.finish_rewrite(None).map(|_| ())
         })();
         if result.is_err() {
-            let (core, settings) = (self.core.lock(), self.config.settings_shared());
+            let core = self.core.lock();
+            let settings = self.config.settings_shared();
             remove_temporary(&settings, AofNames::temporary_base);
             if core.is_none() {
                 remove_temporary(&settings, AofNames::temporary_incr);
@@ -187,7 +188,9 @@ impl Aof {
         let old_files: Vec<_> =
             own.take(OPEN_FILES_MAX).flat_map(|file| std::fs::File::open(file.path())).collect();
         let mut throttle = Throttle::new(self.gate.threads());
-        old_files.iter().for_each(|file| drop_cache(file, || _ = throttle.pause_if_due()));
+        for file in &old_files {
+        drop_cache(file, || _ = throttle.pause_if_due());
+        }
         self.sync_beside(false)?;
         let (_idle, mut locked) = self.lock_idle();
         let core = self.rewritten(&mut locked, number)?;

@@ -183,7 +183,8 @@ impl Aof {
         {
             let Some(core) = &mut *core else { return };
             // Entries appended after this point are handled by the threads that append them.
-            let (began, end) = (clock::monotonic(), self.data.log().end());
+            let began = clock::monotonic();
+            let end = self.data.log().end();
             if core.is_write_fast(self, began) {
                 let result = core.write_some(self, SMALL_BYTES, began);
                 let took = began.elapsed();
@@ -240,7 +241,8 @@ impl Aof {
             return Step::Nothing;
         };
         // A thread that appends entries after this point either writes them itself or wakes this thread.
-        let (now, end) = (clock::monotonic(), self.data.log().end());
+        let now = clock::monotonic();
+        let end = self.data.log().end();
         if core.syncing_since.is_some() {
             // The write can take as long as the sync.
             core.give_slack(self);
@@ -287,7 +289,8 @@ impl Aof {
             core.all_synced(self);
             return Ok(());
         }
-        let (sync, offset) = (core.writer.begin_sync()?, core.written_offset);
+        let sync = core.writer.begin_sync()?;
+        let offset = core.written_offset;
         core.has_slack = when_due;
         core.give_slack(self);
         core.sync_began = clock::monotonic();

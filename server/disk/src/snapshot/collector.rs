@@ -203,7 +203,8 @@ impl Collector {
         values.retain(|value| {
             let Some(value) = value.upgrade() else { return false };
             let own_bytes = || value.charges.lock().0.bytes() as i64;
-            let (before_bytes, is_shared) = (own_bytes(), value.measure(keyspace));
+            let before_bytes = own_bytes();
+            let is_shared = value.measure(keyspace);
             added_bytes += is_shared.map_or(value.whole_bytes as i64, |_| own_bytes()) - before_bytes;
             is_shared.unwrap_or(true)
         });
@@ -275,9 +276,11 @@ impl Collector {
         large: Arc<LargeValue>,
         pause: &mut impl FnMut(),
     ) -> io::Result<()> {
-        let (mut rest, mut result) = (Vec::new(), Ok(()));
+        let mut rest = Vec::new();
+        let mut result = Ok(());
         // A long string is compressed in one piece, so account for the encoder's allocations.
-        let (before_bytes, mut encoding) = (memory::allocated_by_thread(), SNAPSHOT.charge(0));
+        let before_bytes = memory::allocated_by_thread();
+        let mut encoding = SNAPSHOT.charge(0);
         let mut write_piece = |piece: &mut Vec<u8>| {
             encoding.set((memory::allocated_by_thread() - before_bytes).max(0) as usize);
             if result.is_ok() {
@@ -328,9 +331,11 @@ impl Queue {
 impl SlotSaver for Collector {
     /// Encodes keys of a locked slot, and adds them to the queue.
     fn save(&self, db: usize, slot: Slot, change: Option<Change>, entries: &mut dyn Iterator<Item = &Entry>) {
-        let (mut small, mut large) = (SmallValues::new(db), Vec::new());
+        let mut small = SmallValues::new(db);
+        let mut large = Vec::new();
         small.encoded.reserve(SMALL_BYTES * entries.size_hint().0);
-        let (mut keys, mut string_bytes) = (0, 0);
+        let mut keys = 0;
+        let mut string_bytes = 0;
         let is_dropped = matches!(change, Some(Change::Replacement | Change::Removal));
         let is_command = std::thread::current().id() != self.snapshot_thread;
         let large_bytes = if is_command { LARGE_BYTES_FOR_COMMANDS } else { LARGE_BYTES };

@@ -80,7 +80,8 @@ impl Snapshots {
     /// Returns the dialect for a snapshot that begins now. Files use the data directory's dialect. Replicas get the
     /// oldest dialect that can represent the dataset.
     fn dialect_for(&self, format: &SnapshotFormat) -> Dialect {
-        let (settings, folder) = (self.config.settings_shared(), &self.saves.dialect);
+        let settings = self.config.settings_shared();
+        let folder = &self.saves.dialect;
         let features = match format.purpose {
             _ if format.is_commands => return folder.get(&settings),
             Purpose::Dump | Purpose::AofBase => return folder.for_file(&settings, self.data.keyspace()),
@@ -101,7 +102,8 @@ impl Snapshots {
     /// Returns the auxiliary fields for an RDB header. The replication ID and offset match the dataset, because no
     /// command is running.
     pub(super) fn saved_by(&self, _: &SoleAccess<'_>, format: &SnapshotFormat) -> SavedBy {
-        let (history, log) = (self.data.history(), self.data.log());
+        let history = self.data.history();
+        let log = self.data.log();
         // After a restart, the stream of the master can continue at this offset without another SELECT.
         let stream_db =
             if history.is_replica() { history.stream_db() } else { log.selected_db().unwrap_or(0) } as i64;

@@ -75,7 +75,8 @@ impl<'scope, 'k> Inserter<'scope, 'k> {
         if thread::available_parallelism().map_or(1, NonZero::get) == 1 {
             return None;
         }
-        let ((batches, received), replaces) = (sync_channel(QUEUED_BATCHES), self.replaces);
+        let (batches, received) = sync_channel(QUEUED_BATCHES);
+        let replaces = self.replaces;
         let work = move || received.into_iter().try_for_each(|batch| insert(batch, replaces));
         let thread = thread::Builder::new().name("inserter".into()).spawn_scoped(self.scope, work).ok()?;
         Some(Helper { batches, thread })

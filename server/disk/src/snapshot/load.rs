@@ -102,7 +102,8 @@ impl<'s> DatasetLoader<'s> {
     /// Loads an RDB file. Then records the new keys, logs a summary, and updates INFO and the data directory's dialect.
     pub fn load(mut self, reader: &mut Reader<'_>) -> Result<Loaded, rdb::LoadError<EntryError>> {
         let report = std::thread::scope(|scope| {
-            let (keyspace, inserter) = (self.keyspace, Inserter::new(scope, self.replaces));
+            let keyspace = self.keyspace;
+            let inserter = Inserter::new(scope, self.replaces);
             let mut loading = Loading { loader: &mut self, keyspace, inserter };
             let report = rdb::load(reader, &mut loading);
             // As in Redis, keys that were read before an error are kept.
@@ -160,7 +161,9 @@ impl Sink for Loading<'_, '_, '_, '_> {
         // The source of a running import can still change the expiry.
         if loader.drops_expired && is_expired && !db.is_hidden(protocol::Slot::of(&entry.key)) {
             loader.expired += 1;
-            loader.expired_keys.iter_mut().for_each(|keys| keys.push((loader.db, entry.key.to_vec())));
+            if let Some(keys) = &mut loader.expired_keys {
+            keys.push((loader.db, entry.key.to_vec()));
+            }
             return Ok(());
         }
         if let Some(filter) = loader.disk.key_filter.get() {

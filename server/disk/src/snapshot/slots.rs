@@ -33,7 +33,8 @@ impl SlotSnapshots<'_> {
 
     /// Begins the snapshot of a slot, and returns its offset in the write log. Returns `None` if the slot stays locked.
     pub fn begin(&self, slot: Slot) -> Option<u64> {
-        let (data, saver): (_, Arc<dyn SlotSaver>) = (&self.snapshots.data, self.collector.clone());
+        let data = &self.snapshots.data;
+        let saver: Arc<dyn SlotSaver> = self.collector.clone();
         let _no_exclusive = self.snapshots.gate.enter_background();
         data.keyspace().begin_slot_snapshot(slot, &saver, || data.log().end())
     }
@@ -46,7 +47,8 @@ impl SlotSnapshots<'_> {
         db: &mut Option<usize>,
         is_wanted: impl Fn() -> bool,
     ) -> io::Result<()> {
-        let (data, mut writer) = (&self.snapshots.data, SnapshotWriter::Commands(out));
+        let data = &self.snapshots.data;
+        let mut writer = SnapshotWriter::Commands(out);
         loop {
             let is_complete = data.keyspace().step_slot_snapshot(slot);
             let delay = |keys| delay_keys(&self.snapshots.config, keys, &is_wanted);

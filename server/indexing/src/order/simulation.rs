@@ -91,7 +91,9 @@ struct World {
 impl World {
     fn new(seed: u64) -> World {
         let mut rng = Rng::with_seed(seed);
-        let (count, has_restarts, loss_percent) = (rng.usize(3..=5), rng.bool(), rng.u8(..40));
+        let count = rng.usize(3..=5);
+        let has_restarts = rng.bool();
+        let loss_percent = rng.u8(..40);
         let [owners, later_owners] = [(); 2].map(|()| rng.usize(count - 1..=count));
         let master = |_| Master {
             id: NodeId::random(&mut rng),
@@ -144,7 +146,8 @@ impl World {
 
     /// Performs one call of `action`. Returns the remainder of that action, or the next action.
     fn act(&mut self, at: usize, job: &mut Job, action: Action) -> Action {
-        let (master, version) = (&mut self.masters[at], job.turn.version());
+        let master = &mut self.masters[at];
+        let version = job.turn.version();
         let id = master.id;
         match action {
             Action::Start => {
@@ -189,7 +192,8 @@ impl World {
     }
 
     fn submit(&mut self, at: usize, change: Change) {
-        let (turn, learned) = (Turn::new(self.now_ms), Catalog::default());
+        let turn = Turn::new(self.now_ms);
+        let learned = Catalog::default();
         self.masters[at].job =
             Some((Job { change, turn, learned, failures: Vec::new(), confirmations: 0 }, Action::Start));
     }
@@ -210,7 +214,8 @@ impl World {
 
     fn step(&mut self) {
         self.now_ms += self.rng.i64(1..100);
-        let ([at, other], word) = ([(); 2].map(|()| self.rng.usize(..self.masters.len())), self.new_word());
+        let [at, other] = [(); 2].map(|()| self.rng.usize(..self.masters.len()));
+        let word = self.new_word();
         let master = &mut self.masters[at];
         match self.rng.u8(..100) {
             0..4 if self.has_restarts => {
@@ -243,7 +248,8 @@ impl World {
     /// Stops injecting faults, has all masters make a change concurrently, and checks that each change is confirmed.
     fn heal(&mut self) {
         (self.now_ms, self.loss_percent) = (self.now_ms + TURN_MS, 0);
-        let (before, count) = (self.confirmed.len(), self.masters.len());
+        let before = self.confirmed.len();
+        let count = self.masters.len();
         for at in 0..count {
             let word = self.new_word();
             self.masters[at].owners = self.later_owners;
@@ -265,7 +271,8 @@ fn confirmed_changes_survive() {
     let (first, end) = seeds.split_once("..").expect("first..end");
     for seed in first.parse().unwrap()..end.parse::<u64>().unwrap() {
         println!("seed {seed}");
-        let (mut world, mut merged) = (World::new(seed), Catalog::default());
+        let mut world = World::new(seed);
+        let mut merged = Catalog::default();
         (0..STEPS).for_each(|_| world.step());
         world.heal();
         world.masters.into_iter().for_each(|master| drop(merged.merge(master.catalog)));
@@ -278,7 +285,8 @@ fn confirmed_changes_survive() {
 #[test]
 fn a_restarted_owner_neither_grants_an_earlier_turn_nor_confirms_that_of_another_master() {
     let [first, second] = [1, 2].map(|seed| NodeId::random(&mut Rng::with_seed(seed)));
-    let (mut voter, catalog) = (Voter::new(100), Catalog::default());
+    let mut voter = Voter::new(100);
+    let catalog = Catalog::default();
     assert!(matches!(voter.begin(first, 99, &catalog, 0), Ok(100)) && !voter.end(first, 99));
     assert!(matches!(voter.begin(second, 500, &catalog, 0), Ok(100)));
     assert!(!voter.end(first, 500) && voter.end(second, 500));

@@ -152,7 +152,8 @@ impl<'l> Analysis<'l> {
             callees: Vec::new(),
             commands: Vec::new(),
         };
-        let (mut functions, mut parent) = (vec![facts(chunk, Vec::new())], CHUNK);
+        let mut functions = vec![facts(chunk, Vec::new())];
+        let mut parent = CHUNK;
         while let Some(&FunctionFacts { code, .. }) = functions.get(parent) {
             functions[parent].first_child = functions.len();
             for child in &code.children {
@@ -188,7 +189,8 @@ impl<'l> Analysis<'l> {
     fn with_callees<R: Ord + Copy>(&mut self, mut ratings: Vec<R>) -> Option<Vec<R>> {
         loop {
             let escaped = self.functions.iter().zip(&ratings).filter(|(function, _)| function.has_escaped);
-            let (of_escaped, mut is_raised) = (escaped.map(|(_, &rating)| rating).max(), false);
+            let of_escaped = escaped.map(|(_, &rating)| rating).max();
+            let mut is_raised = false;
             for (at, function) in self.functions.iter().enumerate() {
                 self.sets.spend(1 + function.callees.len())?;
                 let highest = function.callees.iter().map(|&callee| ratings[callee]).max().max(of_escaped);

@@ -102,7 +102,8 @@ impl Sets {
         if let Some(&set) = self.handles.get(atoms) {
             return set;
         }
-        let (set, atoms) = (Set(self.members.len() as u32), Rc::<[Atom]>::from(atoms));
+        let set = Set(self.members.len() as u32);
+        let atoms = Rc::<[Atom]>::from(atoms);
         self.steps += 20;
         self.members.push(atoms.clone());
         self.handles.insert(atoms, set);

@@ -35,7 +35,8 @@ impl Analysis<'_> {
         self.sets.spend(1)?;
         let facts = &mut self.functions[function];
         let Some(parameters) = &facts.parameters else { return Some(()) };
-        let (code, count) = (facts.code, usize::from(facts.code.parameters));
+        let code = facts.code;
+        let count = usize::from(facts.code.parameters);
         let mut registers = vec![Register::default(); code.registers.into()];
         (0..count).zip(&mut registers).for_each(|(at, register)| register.values = parameters.get(at));
         let varargs = parameters.skip(count);
@@ -79,7 +80,8 @@ impl Walk<'_, '_> {
             }
             Op::GetGlobal => self.analysis.global(self.code.constants[i.x() as usize].as_str()?)?,
             op @ (Op::GetTable | Op::Method) => {
-                let (table, name) = (self.get(b)?, self.name(i.operand_c())?);
+                let table = self.get(b)?;
+                let name = self.name(i.operand_c())?;
                 if op == Op::Method {
                     self.set(a + 1, table)?;
                 }
@@ -124,7 +126,8 @@ impl Walk<'_, '_> {
             // This always fails at runtime, because globals are read-only.
             Op::SetGlobal => {}
             Op::SetTable => {
-                let (name, value) = (self.name(i.operand_b())?, self.operand(i.operand_c())?);
+                let name = self.name(i.operand_b())?;
+                let value = self.operand(i.operand_c())?;
                 // Trust only constant keys. A register could also hold a boolean, which is a valid key but is not
                 // tracked.
                 let name = name.filter(|_| matches!(i.operand_b(), Operand::Constant(_)));
@@ -132,12 +135,14 @@ impl Walk<'_, '_> {
                 self.analysis.store(table, name, value)?;
             }
             Op::SetList => {
-                let (table, items) = (self.get(a)?, self.list(a + 1, (b != 0).then_some(b))?);
+                let table = self.get(a)?;
+                let items = self.list(a + 1, (b != 0).then_some(b))?;
                 let value = self.analysis.sets.any_of(&items);
                 self.analysis.store(table, None, value)?;
             }
             op @ (Op::Call | Op::TailCall) => {
-                let (callee, arguments) = (self.get(a)?, self.list(a + 1, b.checked_sub(1))?);
+                let callee = self.get(a)?;
+                let arguments = self.list(a + 1, b.checked_sub(1))?;
                 let results = self.analysis.call(self.function, callee, &arguments)?;
                 if op == Op::TailCall {
                     return self.leave(&results);
@@ -178,7 +183,8 @@ impl Walk<'_, '_> {
                 self.set(a, value)
             }
             Op::ForIn => {
-                let (iterator, arguments) = (self.get(a)?, self.list(a + 1, Some(2))?);
+                let iterator = self.get(a)?;
+                let arguments = self.list(a + 1, Some(2))?;
                 let results = self.analysis.call(self.function, iterator, &arguments)?;
                 self.set(a + 2, results.get(0))?;
                 self.set_list(a + 3, Some(c), results)?;

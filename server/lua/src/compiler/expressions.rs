@@ -27,7 +27,8 @@ impl Compiler<'_> {
     /// Parses a comma-separated list, and puts all expressions but the last into registers. Returns the last expression
     /// and the count.
     pub(super) fn expression_list(&mut self) -> Result<(Expr, usize)> {
-        let (mut last, mut count) = (self.expression()?, 1);
+        let mut last = self.expression()?;
+        let mut count = 1;
         while self.accept(Token::Sign(b','))? {
             self.put_into_next(&mut last)?;
             (last, count) = (self.expression()?, count + 1);
@@ -298,7 +299,8 @@ impl Compiler<'_> {
         if is_method {
             self.declare_hidden(&["self"])?;
         }
-        let (mut count, mut has_dots) = (usize::from(is_method), false);
+        let mut count = usize::from(is_method);
+        let mut has_dots = false;
         let mut continues = self.token() != Token::Sign(b')');
         while continues {
             has_dots = self.accept(Token::Dots)?;

@@ -145,7 +145,8 @@ impl Compiler<'_> {
 
     /// Returns the index of a constant.
     pub(super) fn constant(&mut self, value: Value) -> Result<i32> {
-        let (heap, indexes) = (&mut *self.lexer.heap, self.function.constant_indexes);
+        let heap = &mut *self.lexer.heap;
+        let indexes = self.function.constant_indexes;
         // Nil cannot be a key.
         let key = if value.is_nil() { indexes.into() } else { value };
         if let Some(index) = heap.tables[indexes.0].get(key, &heap.strings).as_number() {
@@ -258,7 +259,8 @@ impl Compiler<'_> {
         {
             block.is_captured = true;
         }
-        let (mut origin, mut index) = (Origin::Register(register), 0);
+        let mut origin = Origin::Register(register);
+        let mut index = 0;
         for level in owner + 1..=self.enclosing.len() {
             index = self.capture(level, Capture { name, origin })?;
             origin = Origin::Upvalue(index);
@@ -269,7 +271,8 @@ impl Compiler<'_> {
     /// Returns the index of an upvalue of the function at a level of nesting, and adds it if necessary.
     fn capture(&mut self, level: usize, capture: Capture) -> Result<u8> {
         let prototype = &mut self.enclosing.get_mut(level).unwrap_or(&mut self.function).prototype;
-        let (count, line_defined) = (prototype.captures.len(), prototype.line_defined);
+        let count = prototype.captures.len();
+        let line_defined = prototype.line_defined;
         if let Some(index) = prototype.captures.iter().position(|other| other.origin == capture.origin) {
             return Ok(index as u8);
         } else if count >= UPVALUES_MAX {

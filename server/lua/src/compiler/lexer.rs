@@ -125,7 +125,8 @@ impl<'a> Lexer<'a> {
         heap: &'a mut Heap,
         meter: &'a Rc<Meter>,
     ) -> Lexer<'a> {
-        let (token, text) = (Token::End, Buffer::new(meter));
+        let token = Token::End;
+        let text = Buffer::new(meter);
         Lexer {
             heap,
             meter,
@@ -330,7 +331,8 @@ impl<'a> Lexer<'a> {
 
     /// Reads a square bracket and any `=` signs. Returns the number of `=` signs if the same bracket follows.
     fn read_bracket(&mut self) -> Result<Option<usize>> {
-        let (bracket, before) = (self.rest[0], self.text.len());
+        let bracket = self.rest[0];
+        let before = self.text.len();
         self.keep(1)?;
         self.keep_while(|byte| byte == b'=')?;
         Ok((self.rest.first() == Some(&bracket)).then_some(self.text.len() - before - 1))

@@ -155,7 +155,8 @@ impl Compiler<'_> {
             expr.if_true = self.join_jumps(expr.if_true, Some(jump))?;
         }
         if expr.has_jumps() {
-            let (mut load_false, mut load_true) = (0, 0);
+            let mut load_false = 0;
+            let mut load_true = 0;
             if self.lacks_value(expr.if_true)? || self.lacks_value(expr.if_false)? {
                 let skip = if is_condition { None } else { Some(self.emit_jump()?) };
                 load_false = self.label();

@@ -346,7 +346,8 @@ impl Compiler<'_> {
     }
 
     fn assignment_targets(&mut self, first: Place) -> Result<Vec<Place>> {
-        let (mut targets, mut target) = (Vec::new(), first);
+        let mut targets = Vec::new();
+        let mut target = first;
         loop {
             if !matches!(
                 target,
@@ -375,7 +376,8 @@ impl Compiler<'_> {
 
     /// Redirects earlier targets to a copy of `variable`, which the same statement overwrites, as in `t[i], i = 1, 2`.
     fn preserve(&mut self, variable: u8, targets: &mut [Place]) -> Result<()> {
-        let (copy, mut is_used) = (self.function.free_register, false);
+        let copy = self.function.free_register;
+        let mut is_used = false;
         for target in targets {
             let Place::Indexed { table, key } = target else { continue };
             if *table == variable {

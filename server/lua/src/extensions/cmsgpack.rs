@@ -16,7 +16,8 @@ pub(super) fn library(lua: &mut Lua) -> Result<Table> {
         unpack(lua, 1, offset)
     })?;
     lua.register(library, "unpack_limit", |lua| {
-        let (limit, offset) = (lua.check_integer(2)?, lua.opt_integer(3, 0)?);
+        let limit = lua.check_integer(2)?;
+        let offset = lua.opt_integer(3, 0)?;
         unpack(lua, limit, offset)
     })?;
     set_text(lua, library, "_NAME", "cmsgpack")?;
@@ -58,7 +59,8 @@ fn encode_table(lua: &Lua, out: &mut Buffer, table: Table, depth: usize) -> Resu
         encode_head(out, count, 0x90, 0xdc)?;
         return (1..count + 1).try_for_each(|index| encode(lua, out, lua.raw_get_index(table, index), depth));
     }
-    let (mut count, mut cursor) = (0, 0);
+    let mut count = 0;
+    let mut cursor = 0;
     while lua.next_entry(table, &mut cursor)?.is_some() {
         count += 1;
     }
@@ -130,7 +132,8 @@ fn encode_integer(out: &mut Buffer, n: i64) -> Result<()> {
 fn unpack(lua: &mut Lua, limit: i64, offset: i64) -> Result<usize> {
     let text = lua.check_text(1)?;
     // Errors show the offset as an `int` in C.
-    let (shown, len) = (offset as i32, text.len());
+    let shown = offset as i32;
+    let len = text.len();
     if offset < 0 || limit < 0 {
         return Err(
             lua.error(format!("Invalid request to unpack with offset of {shown} and limit of {len}."))

@@ -22,7 +22,8 @@ const DEPTH_MAX: usize = 1000;
 
 /// Adds the extensions to the globals. Returns the settings of the table `cjson`.
 pub fn open(lua: &mut Lua) -> Result<Rc<CjsonSettings>> {
-    let (globals, settings) = (lua.globals(), Rc::default());
+    let globals = lua.globals();
+    let settings = Rc::default();
     for (name, library) in [
         ("bit", bit::library(lua)?),
         ("cjson", cjson::library(lua, &settings)?),
@@ -42,7 +43,8 @@ pub fn open(lua: &mut Lua) -> Result<Rc<CjsonSettings>> {
 /// Like Lua's `pcall`, but returns the `err` field of an error table, which is what failed commands raise.
 fn pcall(lua: &mut Lua) -> Result<usize> {
     let count = crate::library::base::pcall(lua)?;
-    let (status, last) = (lua.at(lua.top() - count), lua.at(lua.top() - 1));
+    let status = lua.at(lua.top() - count);
+    let last = lua.at(lua.top() - 1);
     if !status.is_truthy() && last.as_table().is_some() {
         let name = lua.string(b"err")?;
         let text = lua.index(last, name)?;
@@ -75,7 +77,8 @@ struct Indices {
 impl Indices {
     /// Returns `None` if the table has other keys.
     fn of(lua: &Lua, table: Table) -> Result<Option<Indices>> {
-        let (mut indices, mut cursor) = (Indices { max: 0.0, count: 0 }, 0);
+        let mut indices = Indices { max: 0.0, count: 0 };
+        let mut cursor = 0;
         while let Some((key, _)) = lua.next_entry(table, &mut cursor)? {
             let Some(index) = index_of(key) else { return Ok(None) };
             indices.max = indices.max.max(index);

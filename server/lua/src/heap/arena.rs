@@ -67,8 +67,8 @@ impl<T: Default> Arena<T> {
     /// Marks an object as reachable. Returns whether the mark is new.
     #[inline]
     pub(crate) fn mark(&mut self, index: u32) -> bool {
-        let (word, bit) =
-            (&mut self.marked[index as usize / BLOCK_SLOTS], 1 << (index as usize % BLOCK_SLOTS));
+        let word = &mut self.marked[index as usize / BLOCK_SLOTS];
+        let bit = 1 << (index as usize % BLOCK_SLOTS);
         let is_new = *word & bit == 0;
         *word |= bit;
         is_new
@@ -84,7 +84,8 @@ impl<T: Default> Arena<T> {
         for (number, block) in self.blocks.iter_mut().enumerate() {
             let mut dead = self.used[number] & !self.marked[number];
             self.used[number] &= !dead;
-            let (mut bytes, mut steps) = (0, 1);
+            let mut bytes = 0;
+            let mut steps = 1;
             while dead != 0 {
                 let slot = dead.trailing_zeros() as usize % BLOCK_SLOTS;
                 dead &= dead - 1;

@@ -176,7 +176,8 @@ impl Marker<'_> {
     }
 
     fn visit_table(&mut self, table: Table, data: &mut TableData, weakness: Weakness, from: usize) {
-        let (array_len, len) = (data.array.len(), data.array.len() + data.nodes.slots.len());
+        let array_len = data.array.len();
+        let len = data.array.len() + data.nodes.slots.len();
         let to = len.min(from + ENTRIES_PER_VISIT);
         self.heap.meter.spend(4 * (to - from));
         if to < len {

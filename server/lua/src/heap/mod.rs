@@ -173,7 +173,8 @@ impl Heap {
     pub(crate) fn schedule_collection(&self) {
         /// Small enough that short scripts mostly collect their own garbage, and that the heap stays in the CPU cache.
         const GROWTH_MIN_BYTES: usize = 256 << 10;
-        let (used, limit) = (self.meter.used_bytes(), self.meter.limit_bytes.get());
+        let used = self.meter.used_bytes();
+        let limit = self.meter.limit_bytes.get();
         let growth = self.occupied_bytes().max(GROWTH_MIN_BYTES);
         let allowed = (limit.saturating_sub(used) / 4).max(limit / 64);
         self.meter.restart_collector();

@@ -60,7 +60,9 @@ pub(crate) struct Stack {
 
 impl Stack {
     pub(crate) fn new(thread: Thread, globals: Table, meter: &Rc<Meter>) -> Stack {
-        let (values, frames, open) = (Buffer::new(meter), Buffer::new(meter), Buffer::new(meter));
+        let values = Buffer::new(meter);
+        let frames = Buffer::new(meter);
+        let open = Buffer::new(meter);
         Stack { values, top: 0, frames, open, globals, thread, resumer: None }
     }
 

@@ -281,7 +281,8 @@ impl TableData {
         // `counts[n]` is the number of integer keys that first fit in an array of size 2^n.
         let mut counts = [0; SIZE_MAX_BITS + 1];
         let bits_for = |position: usize| (usize::BITS - position.leading_zeros()) as usize;
-        let (mut total, mut position) = (0, 0);
+        let mut total = 0;
+        let mut position = 0;
         while position < self.array.len() {
             let bits = bits_for(position);
             let end = self.array.len().min(1 << bits).min(position + PIECE);
@@ -303,7 +304,9 @@ impl TableData {
             meter.charge(piece.len())?;
             piece.iter().filter(|node| !node.value.is_nil()).for_each(|node| count_key(node.key));
         }
-        let (mut array_len, mut in_array, mut below) = (0, 0, 0);
+        let mut array_len = 0;
+        let mut in_array = 0;
+        let mut below = 0;
         for (bits, &count) in counts.iter().enumerate().take_while(|(bits, _)| (1 << bits) / 2 < total) {
             below += count;
             if count > 0 && below > (1 << bits) / 2 {
@@ -388,7 +391,8 @@ impl TableData {
             meter.spend(4);
             self.get_index(index, strings).is_nil()
         };
-        let (mut present, mut absent) = (len, len + 1);
+        let mut present = len;
+        let mut absent = len + 1;
         while !is_nil(absent) {
             (present, absent) = (absent, absent * 2);
             if absent > i32::MAX as usize - 2 {

@@ -54,7 +54,8 @@ fn assert(lua: &mut Lua) -> Result<usize> {
 }
 
 fn error(lua: &mut Lua) -> Result<usize> {
-    let (value, level) = (lua.arg(1), lua.opt_int(2, 1)?);
+    let value = lua.arg(1);
+    let level = lua.opt_int(2, 1)?;
     let message = if level > 0 { lua.to_str(value)? } else { None };
     Err(match message {
         Some(message) => lua.error_at(level as usize, &[&lua.text(message)]),
@@ -71,7 +72,8 @@ pub(crate) fn pcall(lua: &mut Lua) -> Result<usize> {
 }
 
 fn xpcall(lua: &mut Lua) -> Result<usize> {
-    let (function, handler) = (lua.arg(1), lua.check_any(2)?);
+    let function = lua.arg(1);
+    let handler = lua.check_any(2)?;
     // `give_outcome` overwrites this value.
     lua.push(Value::NIL)?;
     let mark = lua.mark();
@@ -200,7 +202,8 @@ fn getmetatable(lua: &mut Lua) -> Result<usize> {
 }
 
 fn setmetatable(lua: &mut Lua) -> Result<usize> {
-    let (table, metatable) = (lua.check_table(1)?, lua.arg(2));
+    let table = lua.check_table(1)?;
+    let metatable = lua.arg(2);
     if lua.arg_count() < 2 || (!metatable.is_nil() && metatable.as_table().is_none()) {
         return Err(lua.arg_error(2, "nil or table expected"));
     } else if !lua.heap.metamethod(table.into(), Event::Metatable).is_nil() {
@@ -213,13 +216,15 @@ fn setmetatable(lua: &mut Lua) -> Result<usize> {
 fn loadstring(lua: &mut Lua) -> Result<usize> {
     let source = lua.check_text(1)?;
     let name = lua.opt_str(2)?.map(|name| lua.text(name));
-    let (mark, loaded) = (lua.mark(), lua.load(&source, name.as_deref().unwrap_or(&source)));
+    let mark = lua.mark();
+    let loaded = lua.load(&source, name.as_deref().unwrap_or(&source));
     give_loaded(lua, mark, loaded)
 }
 
 fn load(lua: &mut Lua) -> Result<usize> {
     let name = lua.opt_str(2)?.map(|name| lua.text(name));
-    let (reader, mark) = (lua.check_function(1)?, lua.mark());
+    let reader = lua.check_function(1)?;
+    let mark = lua.mark();
     let loaded = read_and_load(lua, reader, name.as_deref().unwrap_or(b"=(load)"));
     give_loaded(lua, mark, loaded)
 }
@@ -227,7 +232,8 @@ fn load(lua: &mut Lua) -> Result<usize> {
 fn read_and_load(lua: &mut Lua, reader: Function, name: &[u8]) -> Result<Function> {
     let mut source = lua.buffer();
     loop {
-        let (piece, len) = (lua.call(reader, &[])?, source.len());
+        let piece = lua.call(reader, &[])?;
+        let len = source.len();
         if !lua.append(&mut source, piece)? && !piece.is_nil() {
             return Err(lua.error("reader function must return a string"));
         } else if source.len() == len {
@@ -252,12 +258,15 @@ fn rawequal(lua: &mut Lua) -> Result<usize> {
 }
 
 fn rawget(lua: &mut Lua) -> Result<usize> {
-    let (table, key) = (lua.check_table(1)?, lua.check_any(2)?);
+    let table = lua.check_table(1)?;
+    let key = lua.check_any(2)?;
     lua.give(lua.raw_get(table, key))
 }
 
 fn rawset(lua: &mut Lua) -> Result<usize> {
-    let (table, key, value) = (lua.check_table(1)?, lua.check_any(2)?, lua.check_any(3)?);
+    let table = lua.check_table(1)?;
+    let key = lua.check_any(2)?;
+    let value = lua.check_any(3)?;
     lua.raw_set(table, key, value)?;
     lua.give(table)
 }

@@ -26,7 +26,8 @@ fn new_thread(lua: &mut Lua) -> Result<Thread> {
 
 fn resume(lua: &mut Lua) -> Result<usize> {
     let thread = check_thread(lua)?;
-    let (first, mark) = (lua.stack.frame().base as usize + 1, lua.mark());
+    let first = lua.stack.frame().base as usize + 1;
+    let mark = lua.mark();
     match lua.resume(thread, first) {
         Ok(count) => {
             // Store the status in the slot before the results, which holds an argument that is no longer needed.

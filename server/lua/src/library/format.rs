@@ -18,7 +18,9 @@ struct Spec<'a> {
 
 pub(super) fn format(lua: &mut Lua) -> Result<usize> {
     let template = lua.check_text(1)?;
-    let (mut rest, mut out, mut number) = (&*template, lua.buffer(), 1);
+    let mut rest = &*template;
+    let mut out = lua.buffer();
+    let mut number = 1;
     while let Some(percent) = find_byte(&lua.meter, b'%', rest)? {
         out.extend(&rest[..percent])?;
         rest = &rest[percent + 1..];

@@ -88,12 +88,14 @@ fn frexp(lua: &mut Lua) -> Result<usize> {
 }
 
 fn ldexp(lua: &mut Lua) -> Result<usize> {
-    let (exponent, number) = (lua.check_int(2)?, lua.check_number(1)?);
+    let exponent = lua.check_int(2)?;
+    let number = lua.check_number(1)?;
     lua.give(scale(number, exponent.into()))
 }
 
 fn random(lua: &mut Lua) -> Result<usize> {
-    let (fraction, count) = (lua.random.f64(), lua.arg_count());
+    let fraction = lua.random.f64();
+    let count = lua.arg_count();
     let (low, high) = match count {
         0 => return lua.give(fraction),
         1 => (1, lua.check_int(1)?),

@@ -79,7 +79,8 @@ fn start(lua: &mut Lua, len: usize) -> Result<usize> {
 }
 
 pub(super) fn find(lua: &mut Lua) -> Result<usize> {
-    let (subject, pattern) = (lua.check_text(1)?, lua.check_text(2)?);
+    let subject = lua.check_text(1)?;
+    let pattern = lua.check_text(2)?;
     let from = start(lua, subject.len())?;
     if lua.arg(4).is_truthy() || is_plain(&lua.meter, &pattern)? {
         return match find_text(&lua.meter, &pattern, &subject[from..])? {
@@ -94,8 +95,10 @@ pub(super) fn find(lua: &mut Lua) -> Result<usize> {
 }
 
 pub(super) fn first_match(lua: &mut Lua) -> Result<usize> {
-    let (subject, pattern) = (lua.check_text(1)?, lua.check_text(2)?);
-    let (from, pattern) = (start(lua, subject.len())?, parse(lua, &pattern, true)?);
+    let subject = lua.check_text(1)?;
+    let pattern = lua.check_text(2)?;
+    let from = start(lua, subject.len())?;
+    let pattern = parse(lua, &pattern, true)?;
     match search(lua, &subject, pattern, from)? {
         Some(found) => found.push_captures(lua, 1),
         None => lua.give(Value::NIL),
@@ -115,7 +118,8 @@ fn next_match(lua: &mut Lua) -> Result<usize> {
     else {
         return Ok(0);
     };
-    let (subject, pattern) = (lua.text(subject), lua.text(pattern));
+    let subject = lua.text(subject);
+    let pattern = lua.text(pattern);
     let pattern = parse(lua, &pattern, false)?;
     let Some(found) = search(lua, &subject, pattern, from as usize)? else { return Ok(0) };
     lua.state()[2] = (found.range.end + usize::from(found.range.is_empty())).into();
@@ -123,7 +127,8 @@ fn next_match(lua: &mut Lua) -> Result<usize> {
 }
 
 pub(super) fn gsub(lua: &mut Lua) -> Result<usize> {
-    let (subject, pattern) = (lua.check_text(1)?, lua.check_text(2)?);
+    let subject = lua.check_text(1)?;
+    let pattern = lua.check_text(2)?;
     let max = lua.opt_int(4, (subject.len() + 1).min(i32::MAX as usize) as i32)?;
     let template = match lua.arg(3).view() {
         View::Number(_) | View::Str(_) => Some(lua.check_text(3)?),
@@ -133,7 +138,10 @@ pub(super) fn gsub(lua: &mut Lua) -> Result<usize> {
     let pattern = parse(lua, &pattern, true)?;
     let max = max.clamp(0, if pattern.is_anchored { 1 } else { i32::MAX }) as usize;
     // `subject[..copied]` has been processed. After an empty match, the next search starts one byte later.
-    let (mut out, mut copied, mut from, mut count) = (lua.buffer(), 0, 0, 0);
+    let mut out = lua.buffer();
+    let mut copied = 0;
+    let mut from = 0;
+    let mut count = 0;
     while count < max
         && let Some(found) = search(lua, &subject, pattern, from)?
     {

@@ -74,7 +74,8 @@ impl Sorter<'_> {
         let pivot = self.get(middle);
         self.lua.push(pivot)?;
         self.swap(middle, last - 1)?;
-        let (mut low, mut high) = (first, last - 1);
+        let mut low = first;
+        let mut high = last - 1;
         loop {
             low += 1;
             while self.is_less(self.get(low), pivot)? {

@@ -63,7 +63,8 @@ fn concat(lua: &mut Lua) -> Result<usize> {
 }
 
 fn foreach(lua: &mut Lua) -> Result<usize> {
-    let (table, function) = (lua.check_table(1)?, lua.check_function(2)?);
+    let table = lua.check_table(1)?;
+    let function = lua.check_function(2)?;
     let mut previous = Value::NIL;
     while let Some((key, value)) = entry_after(lua, table, previous)? {
         lua.push(key)?;
@@ -77,7 +78,8 @@ fn foreach(lua: &mut Lua) -> Result<usize> {
 }
 
 fn foreachi(lua: &mut Lua) -> Result<usize> {
-    let ((table, len), function) = (check_list(lua)?, lua.check_function(2)?);
+    let (table, len) = check_list(lua)?;
+    let function = lua.check_function(2)?;
     for index in 1..=len {
         let result = lua.call(function, &[integer(index), item(lua, table, index)])?;
         if !result.is_nil() {
@@ -89,7 +91,8 @@ fn foreachi(lua: &mut Lua) -> Result<usize> {
 
 fn maxn(lua: &mut Lua) -> Result<usize> {
     let table = lua.check_table(1)?;
-    let (mut cursor, mut max) = (0, 0.0);
+    let mut cursor = 0;
+    let mut max = 0.0;
     while let Some((key, _)) = lua.next_entry(table, &mut cursor)? {
         max = key.as_number().filter(|&key| key > max).unwrap_or(max);
     }

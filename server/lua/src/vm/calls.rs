@@ -103,7 +103,8 @@ impl Lua {
         if self.stack.frames.len() >= self.frames_max || end > VALUES_MAX {
             return Err(self.runtime_error("stack overflow"));
         }
-        let (base, end) = (start as u32 + 1, end as u32);
+        let base = start as u32 + 1;
+        let end = end as u32;
         let frame = Frame { function, start: start as u32, base, end, pc: 0, tail_calls: 0, wanted, caller };
         let FunctionData::Native { body, .. } = &self.heap.functions[function.0] else {
             self.enter(frame)?;
@@ -143,10 +144,12 @@ impl Lua {
     /// Pushes the frame of a Lua function. `frame.end` is the end of the arguments.
     fn enter(&mut self, mut frame: Frame) -> Result<()> {
         let prototype = self.prototype_of(&frame).expect("a function is native or has a prototype");
-        let (parameters, initialized) =
-            (usize::from(prototype.parameters), usize::from(prototype.initialized));
-        let (registers, varargs) = (u32::from(prototype.registers), prototype.varargs);
-        let (first, count) = (frame.base as usize, (frame.end - frame.base) as usize);
+        let parameters = usize::from(prototype.parameters);
+        let initialized = usize::from(prototype.initialized);
+        let registers = u32::from(prototype.registers);
+        let varargs = prototype.varargs;
+        let first = frame.base as usize;
+        let count = (frame.end - frame.base) as usize;
         self.meter.charge(CALL_STEPS + count)?;
 
         // Extra arguments stay where they are, and the registers begin above them.

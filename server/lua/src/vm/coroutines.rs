@@ -80,8 +80,8 @@ impl Lua {
     fn take_results(&mut self, thread: Thread, outcome: Result<()>) -> Result<usize> {
         let coroutine = &mut self.heap.threads[thread.0];
         let mut stack = coroutine.stack.take().expect("a coroutine that has run has a stack");
-        let (first, end) =
-            (if outcome == Err(Error::Yield) { stack.frame().base as usize } else { 0 }, stack.top);
+        let first = if outcome == Err(Error::Yield) { stack.frame().base as usize } else { 0 };
+        let end = stack.top;
         let moved = match outcome {
             Ok(()) | Err(Error::Yield) => {
                 stack.values[first..end].iter().try_for_each(|&value| self.stack.push(value))

@@ -60,7 +60,8 @@ impl Lua {
     pub(super) fn dispatch<const STEPS: bool>(&mut self) -> Exit {
         let Heap { strings, tables, functions, upvalues, threads, fixed, .. } = &mut self.heap;
         let Stack { values, top, frames, open, thread, .. } = &mut self.stack;
-        let (meter, values) = (&*self.meter, Cell::from_mut(&mut values[..]).as_slice_of_cells());
+        let meter = &*self.meter;
+        let values = Cell::from_mut(&mut values[..]).as_slice_of_cells();
         macro_rules! closure_of {
             ($frame:expr) => {
                 functions[$frame.function.0].closure().expect("a Lua function runs")
@@ -75,7 +76,8 @@ impl Lua {
         let mut entered_at;
         let exit = 'frame: loop {
             entered_at = pc;
-            let (code, constants) = (&closure.prototype.code[..], &closure.prototype.constants[..]);
+            let code = &closure.prototype.code[..];
+            let constants = &closure.prototype.constants[..];
             let registers: &[Cell<Value>; WINDOW] =
                 values[base..].first_chunk().expect("a frame has a window");
             loop {
@@ -259,11 +261,13 @@ impl Lua {
                         poll_if_due!();
                     }
                     Op::GetField => {
-                        let (key, hash) = (constant!(i.c), i.x() as u32);
+                        let key = constant!(i.c);
+                        let hash = i.x() as u32;
                         reg!(i.a).set(get!(reg!(i.b).get(), key, data => data.get_field(key, hash, strings)));
                     }
                     Op::Method => {
-                        let (object, key) = (reg!(i.b).get(), operand!(i.operand_c()));
+                        let object = reg!(i.b).get();
+                        let key = operand!(i.operand_c());
                         let method = get!(object, key, data => data.get(key, strings));
                         after_a!(1).set(object);
                         reg!(i.a).set(method);
@@ -343,7 +347,8 @@ impl Lua {
                         jump!();
                     }
                     Op::ForLoop => {
-                        let (limit, step) = (after_a!(1).get().float(), after_a!(2).get().float());
+                        let limit = after_a!(1).get().float();
+                        let step = after_a!(2).get().float();
                         let index = reg!(i.a).get().float() + step;
                         if if step > 0.0 { index <= limit } else { limit <= index } {
                             reg!(i.a).set(Value::ordinary(index));
@@ -352,7 +357,8 @@ impl Lua {
                         }
                     }
                     Op::ForIn => {
-                        let (iterator, previous) = (reg!(i.a).get(), after_a!(2).get());
+                        let iterator = reg!(i.a).get();
+                        let previous = after_a!(2).get();
                         let data = &tables[usual!(after_a!(1).get().as_table()).0];
                         let entry = if iterator.is(fixed.next_item) {
                             let index = usual!(previous.as_index());
@@ -373,8 +379,8 @@ impl Lua {
                     }
 
                     Op::Call if !STEPS && frames.len() < self.frames_max => {
-                        let (function, start) =
-                            (usual!(reg!(i.a).get().as_function()), base + usize::from(i.a));
+                        let function = usual!(reg!(i.a).get().as_function());
+                        let start = base + usize::from(i.a);
                         let end = if i.b == 0 { *top } else { start + usize::from(i.b) };
                         macro_rules! push_frame {
                             ($end:expr) => {
@@ -405,7 +411,8 @@ impl Lua {
                                 *top = start + 1;
                             }
                             FunctionData::Lua(callee) => {
-                                let (prototype, first) = (&*callee.prototype, start + 1);
+                                let prototype = &*callee.prototype;
+                                let first = start + 1;
                                 if prototype.varargs != Varargs::Dropped || first + WINDOW > values.len() {
                                     unusual!();
                                 }
@@ -420,7 +427,8 @@ impl Lua {
                     }
                     Op::Return if !STEPS && i.b != 0 => {
                         let Frame { start, wanted, caller, .. } = *usual!(frames.last());
-                        let (start, count) = (start as usize, wanted.unwrap_or(i.b - 1));
+                        let start = start as usize;
+                        let count = wanted.unwrap_or(i.b - 1);
                         close_upvalues(open, base, upvalues, |position| values[position].get());
                         let result = |n: u8| if n + 1 < i.b { after_a!(n).get() } else { Value::NIL };
                         if count == 1 {

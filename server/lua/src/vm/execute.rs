@@ -69,7 +69,8 @@ impl Lua {
     /// Calls the hook if the next instruction begins a function or a line, or was reached by a backward jump.
     #[inline(never)]
     fn run_line_hook(&mut self, previous: &mut (usize, usize)) -> Result<()> {
-        let (depth, frame) = (self.stack.frames.len(), *self.stack.frame());
+        let depth = self.stack.frames.len();
+        let frame = *self.stack.frame();
         let pc = frame.pc as usize;
         let (previous_depth, previous_pc) = std::mem::replace(previous, (depth, pc));
         // After a return, the last instruction of this function was the call.
@@ -126,7 +127,8 @@ impl Lua {
     #[inline(never)]
     fn run_unusual(&mut self, i: Instruction) -> Result<()> {
         let frame = *self.stack.frame();
-        let (base, a) = (frame.base as usize, frame.base as usize + usize::from(i.a));
+        let base = frame.base as usize;
+        let a = frame.base as usize + usize::from(i.a);
         if i.op == Op::TailCall {
             // The results of a native function are returned by the instruction that follows.
             if self.call_register(i, None)? == Begun::Entered {
@@ -233,7 +235,8 @@ impl Lua {
     /// Stores the values after `a`, up to `end`, in the table at `a`.
     fn set_list(&mut self, a: usize, end: usize, batch: usize) -> Result<()> {
         let table = self.stack.values[a].as_table().expect("a constructor has a table");
-        let (items, data) = (&self.stack.values[a + 1..end], &mut self.heap.tables[table.0]);
+        let items = &self.stack.values[a + 1..end];
+        let data = &mut self.heap.tables[table.0];
         let first = batch * LIST_BATCH;
         data.grow_array(first + items.len(), &self.heap.strings, &self.meter)?;
         data.array[first..first + items.len()].copy_from_slice(items);

@@ -140,7 +140,8 @@ impl Lua {
 
     /// Returns the variable whose value a register holds.
     pub(crate) fn variable_in(&self, frame: &Frame, mut register: u8) -> Option<Variable> {
-        let (prototype, pc) = (self.prototype_of(frame)?, frame.current_pc());
+        let prototype = self.prototype_of(frame)?;
+        let pc = frame.current_pc();
         let constant = |index: usize| prototype.constants[index].as_str();
         loop {
             self.meter.spend(pc + prototype.locals.len());
@@ -170,7 +171,8 @@ impl Lua {
 
 /// Returns the last instruction before `end` that changes a register, if every forward jump is taken.
 fn last_writer(prototype: &Prototype, end: usize, register: u8) -> Option<usize> {
-    let (mut pc, mut last) = (0, None);
+    let mut pc = 0;
+    let mut last = None;
     while pc < end {
         let instruction = prototype.code[pc];
         let a = instruction.a;

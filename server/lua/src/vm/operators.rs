@@ -186,7 +186,8 @@ impl Lua {
 
     /// Concatenates the strings and numbers at these positions of the stack.
     fn join(&mut self, positions: std::ops::Range<usize>) -> Result<Str> {
-        let (parts, strings) = (&self.stack.values[positions], &mut self.heap.strings);
+        let parts = &self.stack.values[positions];
+        let strings = &mut self.heap.strings;
         let len_of = |part: &Value| part.as_str().map_or(NUMBER_MAX_BYTES, |part| strings.text(part).len());
         let len = parts.iter().map(len_of).sum();
         if len <= PIECE {

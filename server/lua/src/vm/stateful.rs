@@ -14,7 +14,8 @@ impl Lua {
     /// Requires: the globals are read-only.
     pub fn can_keep_state(&self, functions: impl IntoIterator<Item = Function>) -> bool {
         let mut pending: Vec<Function> = functions.into_iter().collect();
-        let (mut seen_functions, mut seen_code) = (HashSet::new(), HashSet::new());
+        let mut seen_functions = HashSet::new();
+        let mut seen_code = HashSet::new();
         while let Some(function) = pending.pop() {
             let closure = match &self.heap.functions[function.0] {
                 FunctionData::Lua(closure) if seen_functions.insert(function.0) => closure,

@@ -95,7 +95,9 @@ pub fn run(sentinel: &Arc<Sentinel>) -> io::Result<()> {
     let (links, lookups, unsent) = Default::default();
     let source = resolve_source(&sentinel.config.settings_shared().bind_source_addr);
     let mut links = Links { sentinel, poll, inputs, links, lookups, source, unsent };
-    sentinel.start().into_iter().for_each(|action| links.perform(action));
+    for action in sentinel.start() {
+    links.perform(action);
+    }
     links.serve()
 }
 
@@ -156,8 +158,12 @@ impl Links<'_> {
         let ((), actions) = self.sentinel.step(&mut self.sentinel.core.lock(), f);
         // The actions of earlier SENTINEL commands come first. They are in the inbox already.
         let earlier: Vec<Input> = self.inputs.try_iter().collect();
-        earlier.into_iter().for_each(|input| self.process(input));
-        actions.into_iter().for_each(|action| self.perform(action));
+        for input in earlier {
+        self.process(input);
+        }
+        for action in actions {
+        self.perform(action);
+        }
     }
 
     fn process(&mut self, input: Input) {
@@ -171,8 +177,10 @@ impl Links<'_> {
     fn perform(&mut self, action: Action) {
         match action {
             Action::Connect { link: id, address, purpose } => {
-                let (key, host) = (id.number() as usize, address.host.clone());
-                let (state, received, unsent) = (State::Resolving, Vec::new(), Vec::new());
+                let key = id.number() as usize;
+                let host = address.host.clone();
+                let state = State::Resolving;
+                let (received, unsent) = (Vec::new(), Vec::new());
                 self.links.insert(key, Link { id, address, ip: None, purpose, state, received, unsent });
                 match host.parse() {
                     Ok(ip) => self.connect(key, ip),
@@ -314,7 +322,8 @@ impl Link {
         if self.purpose == Purpose::Subscription {
             socket.reset_on_close()?;
         }
-        let (local_ip, endpoints) = (local.ip().to_canonical().to_string(), os::link_endpoints(local, peer));
+        let local_ip = local.ip().to_canonical().to_string();
+        let endpoints = os::link_endpoints(local, peer);
         arrived.push(Event::LinkUp { link: self.id, local_ip, endpoints });
         Ok(State::Up(socket))
     }

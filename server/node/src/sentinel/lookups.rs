@@ -33,7 +33,8 @@ impl Lookups {
         if is_fresh || self.running.len() == RUNNING_MAX || self.running.contains(name) {
             return self.running.contains(name);
         }
-        let (sentinel, owned) = (sentinel.clone(), name.to_owned());
+        let sentinel = sentinel.clone();
+        let owned = name.to_owned();
         let look_up = move || {
             let ips = resolve(&owned).unwrap_or_else(|error| {
                 log::verbose(&format!("Failed to resolve hostname '{owned}': {error}"));
@@ -65,7 +66,9 @@ impl Lookups {
         // The number of concurrent lookups is limited, so refresh the oldest results first.
         let mut names = Vec::from_iter(used);
         names.sort_by_key(|name| self.ended_ms.get(name).copied());
-        names.iter().for_each(|name| _ = self.start(sentinel, name));
+        for name in &names {
+        self.start(sentinel, name);
+        }
     }
 }
 

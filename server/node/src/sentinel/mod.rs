@@ -82,10 +82,12 @@ impl Sentinel {
     ) -> io::Result<Sentinel> {
         let settings = shared.config.settings_shared();
         let file = shared.config.file.clone().expect("checked at startup");
-        let (timing, mut hosts) = (Timing::default(), Hosts::default());
+        let timing = Timing::default();
+        let mut hosts = Hosts::default();
         hosts.show_names(conf.options.announce_hostnames);
         let mut rng = fastrand::Rng::with_seed(random::seed());
-        let (mut out, own_pass) = (Vec::new(), settings.requirepass.clone());
+        let mut out = Vec::new();
+        let own_pass = settings.requirepass.clone();
         let (steady_ms, unix_ms) = (clock::steady_ms(), clock::now_ms());
         let mut cx = Cx { steady_ms, unix_ms, timing: &timing, hosts: &hosts, rng: &mut rng, out: &mut out };
         let own_pass = Some(own_pass).filter(|pass| !pass.is_empty());
@@ -102,7 +104,8 @@ impl Sentinel {
             saved_ms: steady_ms,
         };
         let thread_end = Mutex::new(Some(thread_end));
-        let (core, inbox) = (Mutex::new(core), Inbox { inputs, waker: Default::default() });
+        let core = Mutex::new(core);
+        let inbox = Inbox { inputs, waker: Default::default() };
         let config = shared.config.clone();
         Ok(Sentinel { data, config, acl, tls, file, core, lookup_ended: Condvar::new(), inbox, thread_end })
     }
@@ -124,7 +127,9 @@ impl Sentinel {
         let mut core = self.core.lock();
         let (result, actions) = self.step(&mut core, f);
         // Sent while the lock is held, so that the order stays the same.
-        actions.into_iter().for_each(|action| self.inbox.send(Input::Action(action)));
+        for action in actions {
+        self.inbox.send(Input::Action(action));
+        }
         (result, if core.is_unsaved { Err(NotSaved) } else { Ok(()) })
     }
 

@@ -147,7 +147,8 @@ impl Stalls {
     #[inline(never)]
     pub fn check(&self) -> Option<Stall> {
         let mut state = self.state.lock();
-        let (now_ms, stall) = (clock::steady_ms(), self.longest());
+        let now_ms = clock::steady_ms();
+        let stall = self.longest();
         let patience_ms = stall.and_then(|_| self.patience_ms());
         let (service, stall) =
             state.policy.decide(&Sample { now_ms, stall, progress: self.progress(), patience_ms });

@@ -53,7 +53,9 @@ impl Line<'_> {
             LogTimestamps::Iso8601 => iso_timestamp(self.now_ms).replace('Z', "+00:00"),
             LogTimestamps::Milliseconds => self.now_ms.to_string(),
         };
-        let (pid, role, level) = (std::process::id(), self.role_name(), self.level);
+        let pid = std::process::id();
+        let role = self.role_name();
+        let level = self.level;
         match format {
             LogFormat::Legacy => {
                 let mark = [".", "-", "*", "#"][self.level as usize];
@@ -104,7 +106,10 @@ impl Line<'_> {
 pub fn iso_timestamp(now_ms: i64) -> String {
     let time = utc(now_ms);
     let (hour, minute, second) = time.to_hms();
-    let (year, month, day, ms) = (time.year(), u8::from(time.month()), time.day(), now_ms.rem_euclid(1000));
+    let year = time.year();
+    let month = u8::from(time.month());
+    let day = time.day();
+    let ms = now_ms.rem_euclid(1000);
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
 }
 

@@ -47,7 +47,8 @@ pub fn resident() -> Resident {
     let page_bytes = sysconf(SysconfVar::PAGE_SIZE).ok().flatten().map_or(4096, libc::c_long::unsigned_abs);
     let mut pages = str::from_utf8(&line[..len]).unwrap_or_default().split(' ').skip(1);
     let mut next_bytes = || pages.next().and_then(|pages| pages.parse().ok()).unwrap_or(0) * page_bytes;
-    let (total_bytes, file_bytes) = (next_bytes(), next_bytes());
+    let total_bytes = next_bytes();
+    let file_bytes = next_bytes();
     Resident { total_bytes, anonymous_bytes: total_bytes.saturating_sub(file_bytes) }
 }
 

@@ -122,7 +122,8 @@ impl Acceptor<'_> {
 
     /// Creates the connection for a new socket. Returns `None` if the client was refused.
     fn open_connection(&self, mut socket: Socket, ends: Ends) -> Option<Box<Conn>> {
-        let (server, Ends { peer, local, ip }) = (self.server, ends);
+        let server = self.server;
+        let Ends { peer, local, ip } = ends;
         if has_expired_certificate(&socket) {
             os::log::warning(&format!(
                 "Error accepting a client connection: its certificate has expired (addr={peer})"

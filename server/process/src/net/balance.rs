@@ -156,10 +156,12 @@ impl Balancer {
 
     /// Pairs each busy thread with a less busy or new thread that takes some of its connections.
     fn relieve_busy_threads(&mut self, load: &Load, max: usize) -> Vec<Order> {
-        let (parts, in_use) = (&load.threads, load.threads.len());
+        let parts = &load.threads;
+        let in_use = parts.len();
         let mut least_busy: Vec<usize> = (0..in_use).collect();
         least_busy.sort_by(|&a, &b| parts[a].total_cmp(&parts[b]));
-        let (mut least_busy, mut further) = (least_busy.into_iter().peekable(), in_use..max);
+        let mut least_busy = least_busy.into_iter().peekable();
+        let mut further = in_use..max;
         let mut orders = Vec::new();
         for from in 0..in_use {
             if self.busy_windows[from] < BUSY_WINDOWS {

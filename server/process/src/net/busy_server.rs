@@ -66,7 +66,8 @@ impl Drop for ClientServer<'_> {
 
 impl BusyServer for ClientServer<'_> {
     fn attend(&mut self, exclusive: Option<&mut dyn ExclusiveAccess>) {
-        let (server, started) = (self.server, clock::monotonic());
+        let server = self.server;
+        let started = clock::monotonic();
         server.stalls.note_script_round();
         let threads =
             if exclusive.is_some() { 0..server.gate.threads() } else { self.thread..self.thread + 1 };
@@ -113,7 +114,9 @@ impl Work {
     /// Gives the connections back to their threads.
     #[cold]
     fn end(self, mailboxes: &Mailboxes) {
-        self.threads.for_each(|thread| mailboxes.post(thread, Mail::ServedBesideScript));
+        for thread in self.threads {
+        mailboxes.post(thread, Mail::ServedBesideScript);
+        }
         for conn in self.new_conns {
             mailboxes.post(conn.session().thread(), Mail::Connection(Box::new(conn)));
         }

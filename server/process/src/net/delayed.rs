@@ -37,7 +37,8 @@ impl DelayedClients {
         match self.0.iter_mut().find(|user| Arc::ptr_eq(&user.usage, usage)) {
             Some(user) => user.clients.push_back(client),
             None => {
-                let (usage, resume_ms) = (usage.clone(), clock::steady_ms());
+                let usage = usage.clone();
+                let resume_ms = clock::steady_ms();
                 self.0.push(DelayedUser { usage, resume_ms, clients: [client].into(), left_in_round: 0 });
             }
         }
@@ -45,7 +46,9 @@ impl DelayedClients {
 
     /// Begins a round, in which each client continues at most once.
     pub(super) fn begin_round(&mut self) {
-        self.0.iter_mut().for_each(|user| user.left_in_round = user.clients.len());
+        for user in &mut self.0 {
+        user.left_in_round = user.clients.len();
+        }
     }
 
     /// Removes and returns the next client whose user has budget available. Returns `None` at the end of the round.

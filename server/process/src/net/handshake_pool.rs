@@ -19,8 +19,10 @@ pub(super) struct HandshakePool<Job, Done> {
 impl<Job: Send + 'static, Done: Send + 'static> HandshakePool<Job, Done> {
     /// Starts the threads. A result causes an event with `token`.
     pub(super) fn start(registry: &Registry, token: Token, work: fn(Job) -> Done) -> io::Result<Self> {
-        let ((jobs, queue), (done, results)) = (channel(), channel());
-        let (queue, waker) = (Arc::new(Mutex::new(queue)), Arc::new(Waker::new(registry, token)?));
+        let (jobs, queue) = channel();
+        let (done, results) = channel();
+        let queue = Arc::new(Mutex::new(queue));
+        let waker = Arc::new(Waker::new(registry, token)?);
         let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
         for _ in 0..cores.min(THREADS_MAX) {
             let (queue, done, waker) = (queue.clone(), done.clone(), waker.clone());

@@ -96,7 +96,8 @@ impl Handshakes {
             self.pool = Some(HandshakePool::start(registry, STEP_DONE, step)?);
         }
         self.begun += 1;
-        let (token, session) = (Token(STEP_DONE.0 + self.begun), TlsSession::server(config)?);
+        let token = Token(STEP_DONE.0 + self.begun);
+        let session = TlsSession::server(config)?;
         let deadline = clock::monotonic() + TIME_LIMIT;
         self.wait(registry, Box::new(Handshake { token, stream, session, ends, deadline, _counts: counts }))
     }

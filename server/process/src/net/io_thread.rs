@@ -44,7 +44,8 @@ impl IoThread {
     pub(super) fn new(server: Arc<Server>, index: usize) -> io::Result<IoThread> {
         let poll = Poll::new()?;
         let mailbox = Arc::new(Mailbox::new(Waker::new(poll.registry(), WAKER)?));
-        let (worker, waits) = (Worker::new(server), Waits::default());
+        let worker = Worker::new(server);
+        let waits = Waits::default();
         Ok(IoThread { index, poll, mailbox, worker, waits, plan: None })
     }
 
@@ -68,7 +69,8 @@ impl IoThread {
                 self.read_mail_while_parked(&turn, &mut mail);
                 continue;
             }
-            let (log_end, began) = (server.data.log().end(), self.worker.executor.start_batch());
+            let log_end = server.data.log().end();
+            let began = self.worker.executor.start_batch();
             self.worker.meter.start_batch(began, server.gate.threads());
             self.worker.outbox.phase = Phase::Serving;
             // Handle mail before new commands, because clients may already know about the events that it reports.
@@ -142,7 +144,9 @@ impl IoThread {
     fn flush_committed(&mut self, turn: &mut Turn<'_>) {
         let commits = turn.server.data.commits();
         let (tokens, receipts) = self.worker.outbox.commits.take_due(commits);
-        tokens.into_iter().for_each(|token| self.flush(turn, token));
+        for token in tokens {
+        self.flush(turn, token);
+        }
         drop(receipts);
         self.worker.outbox.commits.count(commits);
         self.flush_held(turn);
@@ -237,7 +241,8 @@ impl IoThread {
 
     /// Resumes the clients whose wait is over, except those that get their reply by mail.
     fn resume_due(&mut self, turn: &mut Turn<'_>) {
-        let (server, now_ms) = (turn.server, clock::steady_ms());
+        let server = turn.server;
+        let now_ms = clock::steady_ms();
         let mut check = WaitCheck::new(server, now_ms);
         for token in self.waits.to_poll(&server.data) {
             let waiting = turn.state().get(token).and_then(|conn| conn.waiting());
@@ -274,7 +279,9 @@ impl IoThread {
         let Some(waiting) = self.waits.end(&turn.server.stats, &mut conn) else {
             return turn.state().put(conn);
         };
-        let (worker, session, wait) = (&mut self.worker, conn.session_mut(), waiting.wait);
+        let worker = &mut self.worker;
+        let session = conn.session_mut();
+        let wait = waiting.wait;
         worker.meter.work_for(session);
         let replies = &mut worker.outbox.replies;
         match posted {
@@ -388,7 +395,8 @@ impl IoThread {
     /// Closes a connection and unregisters it from all subsystems.
     #[inline(never)]
     fn close(&mut self, turn: &mut Turn<'_>, mut owned: Box<Conn>) {
-        let (server, conn) = (turn.server, &mut *owned);
+        let server = turn.server;
+        let conn = &mut *owned;
         self.worker.outbox.close(turn, &mut self.worker.meter, conn);
         let _ = self.poll.registry().deregister(conn.source());
         turn.state().release(conn);

@@ -47,7 +47,9 @@ impl IoThread {
         /// The longest chain of messages: `Broadcast`, `Invalidate`, `Redirected`, `Confirmed`.
         const STEPS: usize = 4;
         if self.worker.outbox.take_awaits_mail() {
-            (0..STEPS).for_each(|_| self.read_mail(turn, mail));
+            for _ in 0..STEPS {
+            self.read_mail(turn, mail);
+            }
         }
     }
 
@@ -125,7 +127,9 @@ impl IoThread {
                 turn.feed_replicas(&self.worker.executor.stats);
                 self.flush_held(turn);
                 let server = turn.server;
-                server.cluster.iter().for_each(|cluster| cluster.publish_committed());
+                if let Some(cluster) = &server.cluster {
+                cluster.publish_committed();
+                }
                 if self.index == 0
                     && let Some(bytes) = server.replication.owed_acknowledgement()
                 {
@@ -186,7 +190,9 @@ impl IoThread {
     /// Rechecks all connections after another worker served them during a slow script.
     fn revisit_all(&mut self, turn: &mut Turn<'_>) {
         let tokens: Vec<usize> = turn.state().iter().map(|conn| conn.token()).collect();
-        tokens.into_iter().for_each(|token| self.revisit(turn, token));
+        for token in tokens {
+        self.revisit(turn, token);
+        }
     }
 
     /// Resumes reading and writing on a connection that another worker has served.
@@ -201,7 +207,8 @@ impl IoThread {
     /// Disconnects clients that have been idle or over their soft output limit for too long, and waiting clients if
     /// this node is [gone](Service::Gone). Updates the memory accounting for the rest.
     fn sweep(&mut self, turn: &mut Turn<'_>) {
-        let (server, now_ms) = (turn.server, turn.batch.real_ms);
+        let server = turn.server;
+        let now_ms = turn.batch.real_ms;
         let is_full = server.stats.connected.load(Relaxed) >= turn.batch.settings.maxclients as i64;
         self.worker.meter.report_usage();
         let is_gone = turn.batch.service == Service::Gone;

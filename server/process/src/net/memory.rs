@@ -77,7 +77,8 @@ impl ClientEviction {
     /// retries.
     #[cold]
     fn enforce_user_limits(&mut self, turn: &mut Turn<'_>) {
-        let (server, now_ms) = (turn.server, turn.batch.real_ms);
+        let server = turn.server;
+        let now_ms = turn.batch.real_ms;
         if now_ms < self.retry_users_ms {
             return self.over_memory.clear();
         }

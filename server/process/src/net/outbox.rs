@@ -152,7 +152,8 @@ impl Outbox {
         ticket: Ticket,
         append: impl FnOnce(&mut Session, &mut Output),
     ) {
-        let (was_empty, old_bytes) = (conn.output().is_empty(), conn.output().len());
+        let was_empty = conn.output().is_empty();
+        let old_bytes = conn.output().len();
         conn.push(append);
         if !ticket.is_none() && conn.output().len() > old_bytes {
             self.commits.hold(conn, old_bytes, ticket);
@@ -393,7 +394,8 @@ impl Outbox {
     /// Passes the batch's log entries to the AOF and the replicas, so that its replies can be sent.
     pub(super) fn end_batch(&mut self, turn: &Turn<'_>, has_log_grown: bool) {
         self.phase = Phase::Flushing;
-        let (disk, settings) = (&turn.server.disk, &turn.batch.settings);
+        let disk = &turn.server.disk;
+        let settings = &turn.batch.settings;
         let has_log_grown =
             self.commits.take_needs_acks() && turn.server.replication.request_commit() || has_log_grown;
         if (mem::take(&mut self.awaits_log) || has_log_grown) && settings.appendonly {

@@ -64,7 +64,8 @@ impl IoPool {
     fn start_up_to(&mut self, count: usize) -> io::Result<()> {
         for index in self.threads.len()..count {
             let thread = IoThread::new(self.server.clone(), index)?;
-            let (mailbox, stats) = (thread.mailbox.clone(), thread.worker.executor.stats.clone());
+            let mailbox = thread.mailbox.clone();
+            let stats = thread.worker.executor.stats.clone();
             std::thread::Builder::new().name(format!("io-{index}")).spawn(move || {
                 if let Err(error) = thread.run() {
                     panic!("an IO thread cannot go on: {error}");
@@ -101,7 +102,8 @@ impl IoPool {
 
     /// Returns the reassignments needed to reach a fixed number of threads.
     fn orders_for(&mut self, wanted: usize) -> Vec<Order> {
-        let (in_use, threads) = (self.server.gate.threads(), self.try_to_start(wanted));
+        let in_use = self.server.gate.threads();
+        let threads = self.try_to_start(wanted);
         let senders = match threads.cmp(&in_use) {
             std::cmp::Ordering::Greater => 0..in_use,
             // Each thread forwards the reassignment to the previous one when it parks.

@@ -59,7 +59,8 @@ impl IoThread {
     #[cold]
     pub(super) fn reassign(&mut self, turn: &mut Turn<'_>) {
         let Some(mut plan) = self.plan.take() else { return };
-        let (server, threads) = (turn.server, plan.threads());
+        let server = turn.server;
+        let threads = plan.threads();
         let has_run = turn.try_with_exclusive(|exclusive| {
             // CONFIG SET may have lowered `io-threads` since the reassignment was requested.
             if threads > server.settings().io_threads.max {
@@ -183,7 +184,9 @@ fn share(state: &IoState, percent: u64) -> Vec<u64> {
 /// moving.
 fn choose(mut work_by_client: Vec<(u64, u64)>, total: u64, percent: u64) -> Vec<u64> {
     work_by_client.sort_by_key(|&(_, work)| Reverse(work));
-    let (wanted, mut chosen, mut clients) = (total * percent / 100, 0, Vec::new());
+    let wanted = total * percent / 100;
+    let mut chosen = 0;
+    let mut clients = Vec::new();
     for (client, work) in work_by_client {
         if work > 0 && chosen + work <= wanted {
             chosen += work;

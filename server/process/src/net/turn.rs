@@ -71,7 +71,8 @@ impl<'s> Turn<'s> {
         f: impl FnOnce(&mut Exclusive<'_>, &mut Batch) -> R,
     ) -> Option<R> {
         drop(self.cell.take()?);
-        let (server, index, result) = (self.server, self.index, self.run_exclusively(f));
+        let (server, index) = (self.server, self.index);
+        let result = self.run_exclusively(f);
         *self = Turn::begin_unless_busy(server, index).unwrap_or_else(|| Turn::beside_script(server, index));
         result
     }

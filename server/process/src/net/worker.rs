@@ -437,7 +437,8 @@ impl Worker {
     /// Does the part of a command that needs the connection. Its reply begins at `start`.
     #[cold]
     fn finish(&mut self, batch: &Batch, conn: &mut Conn, command: &Incoming<'_>, start: usize) {
-        let (server, out) = (&self.executor.server, &mut self.outbox.replies.bytes);
+        let server = &self.executor.server;
+        let out = &mut self.outbox.replies.bytes;
         if conn.session().is(SessionFlags::RESERVED) && !conn.session_mut().claim_reserved() {
             server.stats.rejected_connections.fetch_add(1, Relaxed);
             out.truncate(start);

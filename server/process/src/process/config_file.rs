@@ -200,7 +200,8 @@ impl Loaded {
         if origin == Origin::Arguments {
             self.values.arguments.acl_names.push(line[1].clone());
         }
-        let (keyword, name, included) = (&line[0], &line[1], &mut self.values.included.acl_lines);
+        let (keyword, name) = (&line[0], &line[1]);
+        let included = &mut self.values.included.acl_lines;
         let duplicate = || {
             format!(
                 "Error in {keyword} declaration '{name}': Duplicate {keyword} found. A {keyword} can only be \
@@ -319,7 +320,8 @@ impl Loaded {
     /// Reads `--name value… --name value…` from the command line.
     pub fn read_args(&mut self, args: &[String]) -> Result<(), ConfigError> {
         for (i, Directive { words, .. }) in directives(args).into_iter().enumerate() {
-            let (source, line) = (COMMAND_LINE.into(), bytes_of(&quote_line(&words)).into_owned());
+            let source = COMMAND_LINE.into();
+            let line = bytes_of(&quote_line(&words)).into_owned();
             self.read_directive(&words, &Location::Line { source, number: i + 1, line }, Origin::Arguments)?;
         }
         Ok(())

@@ -19,9 +19,11 @@ const TURN: Duration = Duration::from_millis(5);
 /// Runs until the process ends.
 pub fn run(server: &Arc<Server>, mut pool: IoPool) {
     let mut expiry = Cycles::new(os::random::seed());
-    let (mut idmp_expiry, mut idmp_second) = (StreamCycle::default(), 0);
+    let mut idmp_expiry = StreamCycle::default();
+    let mut idmp_second = 0;
     let stats = server.stats.thread();
-    let (mut is_behind, mut second) = (false, 0);
+    let mut is_behind = false;
+    let mut second = 0;
     let is_paused = || server.config.switches.cron_paused.load(Ordering::Relaxed);
     loop {
         let settings = server.settings();
@@ -41,7 +43,9 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
         if is_paused() {
             continue;
         }
-        let (began, now_ms, data_ms) = (clock::monotonic(), clock::now_ms(), data_clock::now_ms());
+        let began = clock::monotonic();
+        let now_ms = clock::now_ms();
+        let data_ms = data_clock::now_ms();
         server.stats.sample(now_ms);
         server.stats.peak_memory_bytes.fetch_max(os::memory::used_bytes(), Ordering::Relaxed);
         if let Err(error) = web::start_if_needed(server) {
@@ -53,7 +57,9 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
         server.replication.start_full_sync_if_due();
         server.disk.start_scheduled_save();
         server.disk.save_restored(&settings);
-        server.migrations.iter().for_each(|migrations| migrations.cron());
+        if let Some(migrations) = &server.migrations {
+        migrations.cron();
+        }
         if server.searches.demote_foreign_catalog() {
             server.replication.replace_dump_soon();
         }

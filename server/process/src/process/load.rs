@@ -31,7 +31,9 @@ pub fn load(server: &Arc<Server>) -> Result<(), LoadError> {
     server.replication.note_start(exclusive.proof(), &files, is_marked);
     server.replication.watched().inspect(|watched| watched.loaded(exclusive.proof()));
     server.data.loading().end_alone(exclusive.proof(), sole);
-    server.cluster.iter().for_each(|cluster| cluster.note_loaded());
+    if let Some(cluster) = &server.cluster {
+    cluster.note_loaded();
+    }
     drop(exclusive);
     if server.searches.demote_foreign_catalog() {
         server.replication.replace_dump_soon();
@@ -47,7 +49,8 @@ pub(super) fn load_files(
     storage: impl Storage,
     is_chosen: bool,
 ) -> Result<Files, LoadError> {
-    let (settings, loader) = (server.settings(), Loader::new(server, sole, storage));
+    let settings = server.settings();
+    let loader = Loader::new(server, sole, storage);
     let files = if settings.appendonly {
         match loader.open_aof()? {
             Files::Aof { .. } if server.replication.is_first_import() => loader.replace_blank_aof()?,

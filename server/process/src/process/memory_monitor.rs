@@ -28,7 +28,8 @@ const MEASURING_REST_FACTOR: u32 = 10;
 pub(super) fn run(server: &Arc<Server>) {
     let mut monitor = MemoryMonitor::new(server);
     let mut policy = Policy::new(&monitor.sample(&server.settings()));
-    let (mut check_at, mut work_at) = (clock::monotonic(), clock::monotonic());
+    let mut check_at = clock::monotonic();
+    let mut work_at = clock::monotonic();
     let mut compresses = false;
     loop {
         let settings = server.settings();
@@ -186,7 +187,8 @@ impl MemoryMonitor<'_> {
     /// Evicts keys in short steps while there are no commands to trigger eviction. Never evicts during a script, which
     /// must see a stable set of keys. Returns true if eviction should continue after another sample.
     fn evict_while_idle(&self, settings: &Settings) -> bool {
-        let (Server { data, gate, mailboxes, .. }, started) = (self.server, clock::monotonic());
+        let Server { data, gate, mailboxes, .. } = self.server;
+        let started = clock::monotonic();
         let _one_broadcast = data.tracking().begin_round(mailboxes);
         while started.elapsed() < BUSY_INTERVAL {
             let is_idle = (0..gate.threads()).all(|thread| !gate.is_in_batch(thread));
@@ -195,7 +197,8 @@ impl MemoryMonitor<'_> {
             if !std::ptr::eq(&*self.server.settings(), settings) {
                 return true;
             }
-            let (mut told, evicted) = (Invalidations::default(), data.eviction().evicted_keys());
+            let mut told = Invalidations::default();
+            let evicted = data.eviction().evicted_keys();
             store::make_room(data, settings, os::data_clock::now_ms(), &mut told);
             data.send_invalidations(&mut told);
             if !store::exceeds(data.counted_bytes(), settings.maxmemory_bytes) {
@@ -213,7 +216,8 @@ impl MemoryMonitor<'_> {
     /// Continues the defragmentation pass for at most `active-defrag-cycle-us`. Returns how long to sleep before the
     /// next cycle.
     fn defragment(&mut self, settings: &Settings) -> Duration {
-        let (data, began) = (&self.server.data, clock::monotonic());
+        let data = &self.server.data;
+        let began = clock::monotonic();
         let cycle = Duration::from_micros(settings.defrag_cycle_micros).min(BUSY_INTERVAL);
         let mut progress = data.defrag().step(data.keyspace(), settings);
         let mut waited = Duration::ZERO;

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 /// Returns the errors and the warnings for the replies to `CONFIG GET *` and ACL LIST. They contain no password.
 pub fn review(directives: &BTreeMap<String, String>, acl_lines: &[String]) -> (Vec<String>, Vec<String>) {
     let mut errors: Vec<String> = acl_lines.iter().filter_map(|line| acl::check_line(line).err()).collect();
-    let (mut values, mut warnings) = (Values::default(), Vec::new());
+    let mut values = Values::default();
+    let mut warnings = Vec::new();
     // Skip `dir`, which would be validated against this machine's file system.
     for (name, value) in directives.iter().filter(|(name, _)| *name != "dir") {
         match row_of(name) {

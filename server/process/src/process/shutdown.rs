@@ -100,7 +100,8 @@ impl Attempt<'_> {
 
     /// Rewrites the AOF if it is missing a writable replica's local writes. Waits for at most `shutdown-timeout`.
     fn store_unlogged_writes(&self) {
-        let (server, aof) = (self.server, self.server.disk.aof());
+        let server = self.server;
+        let aof = server.disk.aof();
         if self.how.now || !aof.lacks_writes() || !self.has_whole_dataset() || server.data.busy().is_any() {
             return;
         }
@@ -325,7 +326,9 @@ impl Attempt<'_> {
             let _ = std::fs::remove_file(&settings.unixsocket);
         }
         // Stop listening before clients are disconnected.
-        self.server.listeners.get().into_iter().for_each(|listeners| listeners.close());
+        if let Some(listeners) = self.server.listeners.get() {
+        listeners.close();
+        }
         self.server.http_listeners.close();
         self.server.audit.stopped();
         let name = if self.server.sentinel.is_some() { "Sentinel" } else { settings.identity.title() };

@@ -60,7 +60,8 @@ fn check_setting(file: KernelFile, is_bad: impl FnOnce(&str) -> bool, warning: &
 fn clock_is_fast() -> Finding {
     /// Five kernel ticks, because the kernel accounts CPU time in whole ticks.
     const MEASURED_TIME: Duration = Duration::from_millis(50);
-    let (before, start) = (cpu_of_process(), clock::monotonic());
+    let before = cpu_of_process();
+    let start = clock::monotonic();
     while clock::monotonic().duration_since(start) < MEASURED_TIME {}
     let after = cpu_of_process();
     let (system, user) = (after.system - before.system, after.user - before.user);

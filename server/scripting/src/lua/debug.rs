@@ -234,13 +234,16 @@ fn format_value(lua: &Lua, out: &mut Buffer, value: Value, depth: usize) -> Resu
 }
 
 fn format_table(lua: &Lua, out: &mut Buffer, table: Table, depth: usize) -> Result<()> {
-    let (mut is_array, mut count, mut cursor) = (true, 0usize, 0);
+    let mut is_array = true;
+    let mut count = 0usize;
+    let mut cursor = 0;
     while is_array && let Some((key, _)) = lua.next_entry(table, &mut cursor)? {
         count += 1;
         is_array = key == count.into();
     }
     out.push(b'{')?;
-    let (start, mut cursor) = (out.len(), 0);
+    let start = out.len();
+    let mut cursor = 0;
     while let Some((key, value)) = lua.next_entry(table, &mut cursor)? {
         out.extend(if out.len() > start { b"; " } else { b"" })?;
         if !is_array {
@@ -256,7 +259,8 @@ fn format_table(lua: &Lua, out: &mut Buffer, table: Table, depth: usize) -> Resu
 /// Formats the reply at the beginning of `bytes` for the debugger. Returns the bytes after it.
 fn format_reply<'b>(bytes: &'b [u8], out: &mut Vec<u8>) -> &'b [u8] {
     let end = memchr::memmem::find(bytes, b"\r\n").unwrap_or(bytes.len());
-    let (line, rest) = (&bytes[..end], bytes.get(end + 2..).unwrap_or_default());
+    let line = &bytes[..end];
+    let rest = bytes.get(end + 2..).unwrap_or_default();
     let Some((&kind, text)) = line.split_first() else { return rest };
     let len = protocol::number::parse_i64(text);
     match kind {

@@ -16,7 +16,9 @@ pub(super) enum Purpose {
 /// Adds the Redis globals to a new state, and makes them read-only. Returns the state's cjson settings.
 pub(super) fn open(lua: &mut Lua, shared: &Rc<Shared>, purpose: Purpose) -> Result<Rc<CjsonSettings>> {
     let cjson = extensions::open(lua)?;
-    let (globals, api, os) = (lua.globals(), redis::library(lua, shared)?, lua.table(0, 0)?);
+    let globals = lua.globals();
+    let api = redis::library(lua, shared)?;
+    let os = lua.table(0, 0)?;
     lua.register(os, "clock", |lua| {
         let cpu = os::limits::cpu_of_process();
         lua.give(cpu.user + cpu.system)
@@ -37,7 +39,9 @@ pub(super) fn open(lua: &mut Lua, shared: &Rc<Shared>, purpose: Purpose) -> Resu
 
 /// Creates the restricted globals used while loading a library. They cannot run commands.
 pub(crate) fn for_loading(lua: &mut Lua, shared: &Rc<Shared>) -> Result<Table> {
-    let (globals, api, shared) = (lua.table(0, 0)?, redis::log_and_versions(lua)?, shared.clone());
+    let globals = lua.table(0, 0)?;
+    let api = redis::log_and_versions(lua)?;
+    let shared = shared.clone();
     lua.register(api, "register_function", move |lua| register::register_function(lua, &shared))?;
     refuse_missing_fields(lua, api)?;
     add_api(lua, globals, api)?;
@@ -47,7 +51,9 @@ pub(crate) fn for_loading(lua: &mut Lua, shared: &Rc<Shared>) -> Result<Table> {
 
 /// Returns a shallow copy of the globals table.
 pub(crate) fn save_globals(lua: &mut Lua) -> Result<Table> {
-    let (globals, saved, mut cursor) = (lua.globals(), lua.table(0, 0)?, 0);
+    let globals = lua.globals();
+    let saved = lua.table(0, 0)?;
+    let mut cursor = 0;
     while let Some((name, value)) = lua.next_entry(globals, &mut cursor)? {
         lua.raw_set(saved, name, value)?;
     }
@@ -57,7 +63,8 @@ pub(crate) fn save_globals(lua: &mut Lua) -> Result<Table> {
 /// For each key in `names`, sets that global to its value in `values`. The table is modified in place, because a
 /// library's functions keep the environment that they were created with.
 pub(crate) fn replace_globals(lua: &mut Lua, names: Table, values: Table) -> Result<()> {
-    let (globals, mut cursor) = (lua.globals(), 0);
+    let globals = lua.globals();
+    let mut cursor = 0;
     lua.set_readonly(globals, false);
     while let Some((name, _)) = lua.next_entry(names, &mut cursor)? {
         lua.raw_set(globals, name, lua.raw_get(values, name))?;

@@ -134,7 +134,8 @@ pub(super) fn handler(lua: &mut Lua) -> Result<usize> {
     let error = match lua.arg(1).as_table() {
         Some(table) => table,
         None => {
-            let (text, table) = (text_of_plain(lua, lua.arg(1))?, lua.table(0, 1)?);
+            let text = text_of_plain(lua, lua.arg(1))?;
+            let table = lua.table(0, 1)?;
             extensions::set_text(lua, table, "err", text)?;
             table
         }

@@ -58,7 +58,8 @@ impl<'a> Reader<'a> {
     }
 
     fn other(&mut self, kind: u8, line: &[u8]) -> Result<Value> {
-        let (names, len) = (self.names, || length(line));
+        let names = self.names;
+        let len = || length(line);
         match kind {
             b'+' => self.lua.string(line).and_then(|text| self.only_field(names.ok, text.into())),
             b'-' => errors::counted_table(self.lua, names, &[b"-", line].concat()).map(Value::from),
@@ -92,7 +93,8 @@ impl<'a> Reader<'a> {
             let value = self.value()?;
             if value.is_nil() && !std::mem::replace(&mut has_holes, true) {
                 // Rebuild the table without presizing, because `#` on a table with holes depends on how the table grew.
-                let (all, so_far) = (table, index - 1);
+                let all = table;
+                let so_far = index - 1;
                 table = list_for(self.lua, so_far)?;
                 for index in 1..=so_far {
                     self.lua.charge(1)?;

@@ -142,7 +142,8 @@ impl Interpreter {
 
     /// Drops the compiled code of scripts and libraries that have been removed.
     pub(crate) fn catch_up(&mut self, scripts: &Scripts) {
-        let (scripts_epoch, libraries_epoch) = (scripts.cache.epoch(), scripts.libraries.epoch());
+        let scripts_epoch = scripts.cache.epoch();
+        let libraries_epoch = scripts.libraries.epoch();
         if scripts_epoch != self.scripts_epoch {
             self.scripts_epoch = scripts_epoch;
             self.scripts = None;
@@ -150,7 +151,8 @@ impl Interpreter {
         if libraries_epoch != self.libraries_epoch {
             self.libraries_epoch = libraries_epoch;
             let Some(functions) = &mut self.functions else { return };
-            let (libraries, before) = (scripts.libraries.current(), functions.compiled.len());
+            let libraries = scripts.libraries.current();
+            let before = functions.compiled.len();
             let kept = libraries.iter().filter_map(|library| functions.compiled.remove_entry(&library.id));
             functions.compiled = kept.take(before).collect();
             if functions.compiled.len() < before {

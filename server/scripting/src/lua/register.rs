@@ -85,7 +85,10 @@ fn named_arguments(lua: &mut Lua) -> Result<(FunctionSpec, Function)> {
     };
     let must_be =
         |name: &str, what: &str| format!("{name} argument given to redis.register_function must be a {what}");
-    let (mut name, mut description, mut callback, mut flags) = (None, None, None, ScriptFlags::empty());
+    let mut name = None;
+    let mut description = None;
+    let mut callback = None;
+    let mut flags = ScriptFlags::empty();
     let mut cursor = 0;
     while let Some((key, value)) = lua.next_entry(table, &mut cursor)? {
         let key = text_of(lua, key, "named argument key given to redis.register_function is not a string")?;

@@ -277,7 +277,8 @@ impl State {
     }
 
     fn call(&mut self, function: Value, job: &Job<'_>) -> Result<Value> {
-        let (keys, args) = (self.list(job.keys)?, self.list(job.args)?);
+        let keys = self.list(job.keys)?;
+        let args = self.list(job.args)?;
         let (Code::Script(_), Some(script)) = (job.code, function.as_function()) else {
             return self.lua.call(function, &[keys, args]);
         };
@@ -299,7 +300,9 @@ impl State {
 
     /// Sets KEYS and ARGV.
     fn set_arguments(&mut self, keys: Value, args: Value) -> Result<()> {
-        let (lua, names, globals) = (&mut self.lua, &self.shared.names, self.globals);
+        let lua = &mut self.lua;
+        let names = &self.shared.names;
+        let globals = self.globals;
         lua.set_readonly(globals, false);
         let result =
             lua.raw_set(globals, names.keys, keys).and_then(|()| lua.raw_set(globals, names.argv, args));
@@ -310,7 +313,8 @@ impl State {
     /// Describes the error that has ended a run. Requires: its frames have not been unwound.
     #[cold]
     fn failure(&mut self, error: Error, name: &[u8]) -> RunResult {
-        let (lua, names) = (&mut self.lua, &self.shared.names);
+        let lua = &mut self.lua;
+        let names = &self.shared.names;
         let place = if error == Error::Interrupted { Place::of_script(lua) } else { Place::of_error(lua, 0) };
         match ErrorTable::of(lua, names, error) {
             Ok(ErrorTable { mut text, counted }) => {

@@ -118,7 +118,8 @@ impl<'a> Writer<'a> {
     /// Writes a table that represents an error, a status or a RESP3 scalar. Returns false for any other table.
     #[inline(never)]
     fn scalar_table(&mut self, table: Table) -> Result<bool> {
-        let (lua, names) = (self.lua, self.names);
+        let lua = self.lua;
+        let names = self.names;
         if let Some(text) = lua.raw_get(table, names.err).as_str() {
             let error = ReplyError::new(shown(self.bytes(text)?));
             self.host.writer().error(&error);
@@ -166,7 +167,8 @@ impl<'a> Writer<'a> {
     }
 
     fn count_entries(&mut self, table: Table) -> Result<usize> {
-        let (mut count, mut cursor) = (0, 0);
+        let mut count = 0;
+        let mut cursor = 0;
         while self.next_entry(table, &mut cursor)?.is_some() {
             count += 1;
         }
@@ -174,7 +176,8 @@ impl<'a> Writer<'a> {
     }
 
     fn map(&mut self, map: Table, depth: usize) -> Result<()> {
-        let (count, mut cursor) = (self.count_entries(map)?, 0);
+        let count = self.count_entries(map)?;
+        let mut cursor = 0;
         self.host.writer().map(count);
         while let Some((key, value)) = self.next_entry(map, &mut cursor)? {
             self.value(key, depth)?;
@@ -184,7 +187,8 @@ impl<'a> Writer<'a> {
     }
 
     fn set(&mut self, set: Table, depth: usize) -> Result<()> {
-        let (count, mut cursor) = (self.count_entries(set)?, 0);
+        let count = self.count_entries(set)?;
+        let mut cursor = 0;
         self.host.writer().set(count);
         while let Some((member, _)) = self.next_entry(set, &mut cursor)? {
             self.value(member, depth)?;

@@ -59,7 +59,8 @@ impl Master {
     }
 
     fn awaited(&self, cx: &Cx<'_>, master: &WatchState, replica: &Replica) -> Option<Awaited> {
-        let (server, now_ms) = (&replica.server, cx.steady_ms);
+        let server = &replica.server;
+        let now_ms = cx.steady_ms;
         let unchanged_ms =
             server.ready_with_ms(&self.server, now_ms).min(now_ms - replica.reported_master_since_ms);
         if server.link.commands.is_some()
@@ -111,7 +112,8 @@ impl Master {
 
     /// Returns whether a replica may have writes that are missing from the files that the master loaded.
     fn may_be_ahead(&self, replica: &Replica) -> bool {
-        let (master, info) = (&self.server.info, &replica.server.info);
+        let master = &self.server.info;
+        let info = &replica.server.info;
         let is_continued = info.replid == master.previous_replid && replica.offset <= master.previous_offset;
         (info.has_keys || master.has_keys && replica.offset > 1)
             && !info.master_link_up
@@ -189,7 +191,8 @@ impl Master {
     /// Returns the server with the newest data, if the configured master started as a replica because its configuration
     /// or this Sentinel's predates a failover. The result can be that master itself.
     pub(super) fn newest_after_wrong_role(&self, cx: &Cx<'_>) -> Option<&Address> {
-        let (server, info) = (&self.server, &self.server.info);
+        let server = &self.server;
+        let info = &server.info;
         let state = info.watch_state.filter(|_| self.has_started_as_replica() && server.is_ready())?;
         let longer = self.longest_copy(cx, |replica| {
             let has_claim = replica.server.info.master_lost_data

@@ -160,7 +160,9 @@ impl Master {
             // An election in an earlier epoch can no longer be won, so move to the current one.
             failover.epoch = shared.current_epoch;
         }
-        let (epoch, kind, since_ms) = (failover.epoch, failover.kind, failover.stage_since_ms);
+        let epoch = failover.epoch;
+        let kind = failover.kind;
+        let since_ms = failover.stage_since_ms;
         let leader = self.find_leader(cx, shared, epoch);
         if kind == FailoverKind::Early {
             let is_over = self.early_successor(cx).is_none() || cx.steady_ms - since_ms > early::ELECTION_MS;
@@ -331,7 +333,8 @@ impl Master {
     }
 
     fn abort_after_timeout(&mut self, cx: &mut Cx<'_>) {
-        let (Some(failover), options) = (&self.failover, &self.profile.options) else { return };
+        let Some(failover) = &self.failover else { return };
+        let options = &self.profile.options;
         let timeout_ms = match failover.kind {
             // The master has stopped waiting for the replica by now.
             FailoverKind::Coordinated => HANDOVER_MS + 1000,
@@ -481,7 +484,8 @@ impl Server {
         // The master knows a replica only by the name or address that the replica announces.
         let announced = self.info.replicas.iter().find(|replica| cx.hosts.are_same(replica, to));
         let host = announced.map_or(cx.hosts.shown(&to.host), |replica| &replica.host).to_owned();
-        let (port, time) = (to.port.to_string(), HANDOVER_MS.to_string());
+        let port = to.port.to_string();
+        let time = HANDOVER_MS.to_string();
         let commands: [Command<'_>; 2] =
             [("CLIENT PAUSE", &[&time, "WRITE"]), ("FAILOVER", &["TO", &host, &port, "TIMEOUT", &time])];
         self.send_transaction(cx, profile, &commands, Expected::Handover)

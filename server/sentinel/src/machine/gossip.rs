@@ -74,7 +74,8 @@ impl Machine {
 
     /// Adds the sender of a hello message, or updates its address. Returns false if there are too many Sentinels.
     fn meet(&mut self, cx: &mut Cx<'_>, hello: &Hello) -> bool {
-        let (id, address) = (&hello.id, &hello.sentinel);
+        let id = &hello.id;
+        let address = &hello.sentinel;
         let Some(master) = self.masters.get_mut(&hello.master_name) else { return false };
         let known = master.sentinels.contains_key(id);
         let old_address = self.shared.peers.get(id).map(|peer| &peer.address);
@@ -135,7 +136,9 @@ impl Machine {
         let Some(obsolete) = master.sentinels.keys().find(same_address).cloned() else { return };
         let subject = Subject::Sentinel(&obsolete, &hello.sentinel);
         master.profile.notice(cx, "+sentinel-invalid-addr", subject);
-        self.masters.values_mut().for_each(|master| drop(master.sentinels.remove(&obsolete)));
+        for master in self.masters.values_mut() {
+        master.sentinels.remove(&obsolete);
+        }
         self.forget_unused_peers(cx);
     }
 

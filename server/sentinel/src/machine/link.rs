@@ -167,7 +167,8 @@ impl Link {
 
     /// Closes connections on which nothing has arrived for a long time.
     pub(super) fn close_silent(&mut self, cx: &mut Cx<'_>, down_after_ms: i64) {
-        let (now_ms, timing) = (cx.steady_ms, cx.timing);
+        let now_ms = cx.steady_ms;
+        let timing = cx.timing;
         let is_old = |c: &Option<Connection>| {
             c.as_ref().is_some_and(|c| now_ms - c.opened_ms > timing.min_link_age_ms)
         };
@@ -216,7 +217,9 @@ impl Link {
 
     /// Records the server's view of the Pub/Sub connection's endpoints.
     pub(super) fn set_peers_endpoints(&mut self, endpoints: Option<Endpoints>) {
-        self.subscription.iter_mut().for_each(|connection| connection.peers_endpoints = endpoints);
+        if let Some(connection) = &mut self.subscription {
+        connection.peers_endpoints = endpoints;
+        }
     }
 
     /// Returns when the server's process exited, if there is evidence of that and no new process has accepted a

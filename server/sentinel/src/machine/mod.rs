@@ -198,7 +198,9 @@ impl Machine {
             Event::LinkUp { link, local_ip, endpoints } => self.link_up(cx, link, &local_ip, endpoints),
             Event::LinkDown { link, end } => self.link_down(cx, link, end),
             Event::ConnectRefused { link } => {
-                self.link_mut(link).into_iter().for_each(|instance| instance.refused(cx.steady_ms));
+                if let Some(instance) = self.link_mut(link) {
+                instance.refused(cx.steady_ms);
+                }
                 self.link_down(cx, link, LinkEnd::Broken);
             }
             Event::Reply { link, reply } => self.reply(cx, link, reply),
@@ -218,7 +220,9 @@ impl Machine {
     }
 
     fn link_down(&mut self, cx: &Cx<'_>, link: LinkId, end: LinkEnd) {
-        self.link_mut(link).into_iter().for_each(|instance| instance.lost(link, end, cx.steady_ms));
+        if let Some(instance) = self.link_mut(link) {
+        instance.lost(link, end, cx.steady_ms);
+        }
         self.shared.links.owners.remove(&link);
     }
 

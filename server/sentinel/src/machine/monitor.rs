@@ -221,7 +221,8 @@ impl Master {
             awaits_loading: self.awaited_copy(cx) == Some(Awaited::Loading),
             link: None,
         };
-        let (publish, timing) = (self.profile.options.command("PUBLISH"), cx.timing);
+        let publish = self.profile.options.command("PUBLISH");
+        let timing = cx.timing;
         let link = self.server.link.subscription_endpoints();
         if let Some(verdict) = self.verdict(cx).filter(|_| link.is_some()) {
             // The reply contains the offset that a replica needs for a fast failover. Just after startup, poll quickly

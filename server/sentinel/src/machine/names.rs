@@ -59,10 +59,14 @@ impl Machine {
             changed.extend((new != old).then_some(new));
         }
         for conf in &changed {
-            self.masters.remove(&conf.name).into_iter().for_each(|mut master| master.reset(cx));
+            if let Some(mut master) = self.masters.remove(&conf.name) {
+            master.reset(cx);
+            }
         }
         self.forget_unused_peers(cx);
-        changed.into_iter().for_each(|conf| self.add_master(cx, conf));
+        for conf in changed {
+        self.add_master(cx, conf);
+        }
         true
     }
 }

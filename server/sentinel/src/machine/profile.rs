@@ -32,7 +32,9 @@ impl Profile {
         subject: Subject<'_>,
         details: &str,
     ) {
-        let (host, port, name) = (cx.hosts.shown(&self.address.host), self.address.port, &self.name);
+        let host = cx.hosts.shown(&self.address.host);
+        let port = self.address.port;
+        let name = &self.name;
         let mut text = match subject {
             Subject::Master => format!("master {name} {host} {port}"),
             Subject::Replica(replica) => {

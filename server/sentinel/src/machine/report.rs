@@ -160,7 +160,8 @@ impl Master {
     }
 
     fn replica_reported(&mut self, cx: &mut Cx<'_>, shared: &mut Shared, address: &Address, text: String) {
-        let (now_ms, info) = (cx.steady_ms, &Info::parse(&text));
+        let now_ms = cx.steady_ms;
+        let info = &Info::parse(&text);
         let master = self.current_address().clone();
         if let Some(reported) = info.master.as_ref().filter(|reported| cx.hosts.ip(&reported.host).is_none())
         {
@@ -214,7 +215,8 @@ impl Master {
         let now_ms = cx.steady_ms;
         // Allow time for a hello message to report that another Sentinel promoted this replica.
         let wrong_role_ms = 4 * cx.timing.hello_ms;
-        let (sane, is_appointed) = (self.looks_sane(cx), self.is_appointed(now_ms));
+        let sane = self.looks_sane(cx);
+        let is_appointed = self.is_appointed(now_ms);
         let is_promoted = self.failover.as_ref().and_then(Failover::promoted) == Some(address);
         let source =
             self.restarted_source(cx).filter(|source| *source != address && self.failover.is_none()).cloned();

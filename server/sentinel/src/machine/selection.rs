@@ -31,7 +31,8 @@ impl Master {
     /// value, then the one with the most data, then the one with the smallest run ID. Replicas that are down, or whose data
     /// is too old, are excluded.
     pub(super) fn best_replica(&self, cx: &Cx<'_>, eligible: impl Fn(&Replica) -> bool) -> Option<&Address> {
-        let (now_ms, timing) = (cx.steady_ms, cx.timing);
+        let now_ms = cx.steady_ms;
+        let timing = cx.timing;
         let down = &self.server.down;
         let down_ms = down.last_ms.filter(|_| down.is_down).map_or(0, |since_ms| now_ms - since_ms);
         let max_link_down_ms = self.max_lag_ms().saturating_add(down_ms);

@@ -69,7 +69,8 @@ impl Machine {
 
 impl Master {
     fn summary(&self, cx: &Cx<'_>) -> MasterSummary {
-        let (address, options) = (&self.profile.address, &self.profile.options);
+        let address = &self.profile.address;
+        let options = &self.profile.options;
         let usable =
             self.replicas.values().filter(|replica| replica.announced && !replica.server.down.is_down);
         MasterSummary {

@@ -190,7 +190,8 @@ impl Master {
 
     fn view(&self, cx: &Cx<'_>) -> Fields {
         let Master { profile, failover, .. } = self;
-        let (options, server) = (&profile.options, self.current_server());
+        let options = &profile.options;
+        let server = self.current_server();
         let is_replaced = self.current_address() != &profile.address;
         let objectively_down = if is_replaced { Down::default() } else { self.objectively_down };
         let flags = [

@@ -73,7 +73,9 @@ impl Conn {
 
     /// Marks the wait as answered, so that only the reply that the caller is about to post can end it.
     pub fn answer_wait(&mut self) {
-        self.waiting.iter_mut().for_each(|waiting| waiting.wait = Wait::Answered);
+        if let Some(waiting) = &mut self.waiting {
+        waiting.wait = Wait::Answered;
+        }
     }
 
     pub fn end_wait(&mut self) -> Option<Waiting> {

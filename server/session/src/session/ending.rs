@@ -58,7 +58,9 @@ impl Session {
 
     /// CLIENT CACHING.
     pub fn begin_caching(&mut self) {
-        self.tracking.iter_mut().for_each(|options| options.caching = true);
+        if let Some(options) = &mut self.tracking {
+        options.caching = true;
+        }
     }
 
     #[cold]

@@ -28,7 +28,9 @@ impl Session {
 
     /// Makes EXEC fail, if the client is in a transaction.
     pub fn abort_multi(&mut self) {
-        self.multi.iter_mut().for_each(|multi| multi.aborted = true);
+        if let Some(multi) = &mut self.multi {
+        multi.aborted = true;
+        }
     }
 
     #[inline]

@@ -112,7 +112,8 @@ impl<'a> Worker<'a> {
     }
 
     fn review(&mut self, preference: Preference, mut pause: impl FnMut()) {
-        let (before, mut charge) = (self.figures(), QUEUED.charge(0));
+        let before = self.figures();
+        let mut charge = QUEUED.charge(0);
         let mut pace = |work_bytes| {
             charge.set(work_bytes);
             pause();
@@ -172,7 +173,8 @@ impl Dataset {
 
     fn compression_figures(&self, keyspace: &Keyspace) -> Figures {
         let limit_bytes = self.smallest_limit_bytes();
-        let (now_ms, used_bytes) = (clock::steady_ms(), self.counted_bytes());
+        let now_ms = clock::steady_ms();
+        let used_bytes = self.counted_bytes();
         Figures { now_ms, used_bytes, limit_bytes, keys: keyspace.len(), changes: self.changes() }
     }
 
@@ -192,7 +194,8 @@ impl Dataset {
     /// The `compression` thread. Runs until the process ends.
     pub fn run_compression(&self) {
         os::memory::use_own_counter();
-        let (compression, mut changes) = (self.keyspace.compression(), 0);
+        let compression = self.keyspace.compression();
+        let mut changes = 0;
         loop {
             if !compression.is_on() {
                 *self.compression.upkeep.lock() = None;

@@ -178,7 +178,8 @@ impl Contents {
             return false;
         }
         let Some(applying) = self.applying.try_lock_for(PATIENCE) else { return true };
-        let (mut bytes, mut stopwatch) = (0, Stopwatch::new(&self.merge_shares));
+        let mut bytes = 0;
+        let mut stopwatch = Stopwatch::new(&self.merge_shares);
         let graph_work = |index: &Index| (index.unlinked_vectors(), index.orphan_bytes());
         for (key, document, payer) in std::iter::from_fn(|| self.queue.lock().pop(count)).take(BATCH) {
             stopwatch.work_for(&payer);
@@ -214,7 +215,8 @@ impl Contents {
         if !self.may_merge.load(Relaxed) {
             return false;
         }
-        let (mut merges, join_bytes) = (self.merges.lock(), MERGE_STEP_BYTES.max(spare_bytes / 2));
+        let mut merges = self.merges.lock();
+        let join_bytes = MERGE_STEP_BYTES.max(spare_bytes / 2);
         let budget = self.unmerged_bytes.swap(0, Relaxed).clamp(MERGE_STEP_BYTES, MERGE_STEP_MAX_BYTES);
         if !self.merge(&mut merges, budget, usize::MAX, join_bytes) {
             self.merge_shares.settle();

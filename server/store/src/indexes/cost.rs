@@ -72,9 +72,12 @@ impl Shares {
     pub(super) fn charge<R>(&self, step: impl FnOnce() -> R) -> R {
         let before = clock::thread_cpu_nanos();
         let result = step();
-        let (nanos, weights) = (clock::thread_cpu_nanos() - before, self.0.lock());
+        let nanos = clock::thread_cpu_nanos() - before;
+        let weights = self.0.lock();
         let each = nanos as f64 / weights.all.iter().map(|(_, weight)| weight).sum::<u64>() as f64;
-        weights.all.iter().for_each(|(payer, weight)| payer.charge((each * *weight as f64) as u64));
+        for (payer, weight) in &weights.all {
+        payer.charge((each * *weight as f64) as u64);
+        }
         result
     }
 }

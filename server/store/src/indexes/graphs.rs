@@ -55,7 +55,9 @@ impl Dataset {
             while live.apply_some(count) {}
             let complete =
                 memory::as_search(|| live.read(&|| false, |index| index.restore_graphs(&loaded.parts)));
-            complete.into_iter().for_each(|complete| live.change(complete));
+            if let Some(complete) = complete {
+            live.change(complete);
+            }
         }
         self.indexes.loaded_graphs.lock().take_if(|current| Arc::ptr_eq(current, &loaded));
         true

@@ -70,7 +70,8 @@ impl WrittenKeys<'_> {
     ///
     /// Requires: the slot of the key is locked.
     pub fn may_contain(&self, key: &[u8]) -> bool {
-        let ((count, hashes), entries) = (&mut *self.seen.borrow_mut(), self.journal.0.lock());
+        let (count, hashes) = &mut *self.seen.borrow_mut();
+        let entries = self.journal.0.lock();
         let unread = (entries.count - *count) as usize;
         if hashes.len() + unread > KEYS_MAX {
             return true;

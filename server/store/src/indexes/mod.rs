@@ -211,10 +211,13 @@ impl Indexes {
         let _changing = self.changing.lock();
         let mut set = {
             let old = self.set.load();
-            let (catalog, live, by_prefix) = (old.catalog.clone(), old.live.clone(), old.by_prefix.clone());
+            let catalog = old.catalog.clone();
+            let live = old.live.clone();
+            let by_prefix = old.by_prefix.clone();
             IndexSet { catalog, live, by_prefix, digest: OnceLock::new() }
         };
-        let (taken, mut gone) = (set.catalog.merge(other), Vec::new());
+        let taken = set.catalog.merge(other);
+        let mut gone = Vec::new();
         for name in taken.names(Kind::Index) {
             let earlier = set.remove(name);
             let scan = |definition: &Definition| scan(definition, earlier.as_deref());
@@ -223,12 +226,18 @@ impl Indexes {
             gone.extend(
                 earlier.filter(|earlier| !new.as_ref().is_some_and(|new| new.shares_contents(earlier))),
             );
-            new.into_iter().for_each(|index| set.insert(index));
+            if let Some(index) = new {
+            set.insert(index);
+            }
         }
         let with_synonyms = taken.names(Kind::Synonyms).filter_map(|part| set.get(part.split_last()?.1));
-        with_synonyms.for_each(|index| set.update_synonyms(index));
+        for index in with_synonyms {
+        set.update_synonyms(index);
+        }
         self.install(set, gone);
-        taken.iter(Kind::Index).for_each(|(name, _)| self.wake_for(name));
+        for (name, _) in taken.iter(Kind::Index) {
+        self.wake_for(name);
+        }
         taken
     }
 
@@ -248,10 +257,14 @@ impl Indexes {
         let built = catalog
             .iter(Kind::Index)
             .filter_map(|(name, record)| build(name, record, None, |_| Some(Scan::Again)));
-        built.for_each(|index| set.insert(index));
+        for index in built {
+        set.insert(index);
+        }
         let gone = self.set.load().iter().cloned().collect();
         self.install(set, gone);
-        catalog.iter(Kind::Index).for_each(|(name, _)| self.wake_for(name));
+        for (name, _) in catalog.iter(Kind::Index) {
+        self.wake_for(name);
+        }
     }
 
     /// Drops all indexes, along with the catalog's records of previously dropped ones.
@@ -298,7 +311,9 @@ impl Indexes {
     }
 
     fn wake(&self) {
-        self.indexer.get().into_iter().for_each(Thread::unpark);
+        if let Some(indexer) = self.indexer.get() {
+        indexer.unpark();
+        }
     }
 }
 

@@ -54,7 +54,8 @@ impl StaleKeys {
         if self.contains(key) {
             return;
         }
-        let (key, number) = (Key::from(key), COUNT.fetch_add(1, Relaxed) + 1);
+        let key = Key::from(key);
+        let number = COUNT.fetch_add(1, Relaxed) + 1;
         self.key_bytes += memory_bytes_of(&key);
         self.by_slot.insert((Slot::of(&key), number), key.clone());
         self.numbers.insert(key, number);

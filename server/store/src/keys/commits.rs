@@ -33,7 +33,8 @@ impl Keys<'_> {
         if !self.locks_what_it_shows() {
             return self.data.log.end();
         }
-        let (commits, mut offset) = (&self.data.commits, 0);
+        let commits = &self.data.commits;
+        let mut offset = 0;
         self.guards.each_mut(|guard| offset = offset.max(commits.last_write(guard.slot())));
         debug_assert!(offset <= self.data.log.end(), "a read would wait for {offset}, which is not written");
         offset

@@ -66,7 +66,9 @@ impl<'a> Guards<'a> {
 
     /// Locks all `places`, in order.
     pub fn all(data: &'a Dataset, places: &mut Vec<DbSlot>, writes: bool) -> Result<Guards<'a>, SlotBusy> {
-        places.iter_mut().for_each(|place| *place = partition(data, *place));
+        for place in places.iter_mut() {
+        *place = partition(data, *place);
+        }
         let index = if places.len() < INDEXED_KEYS { None } else { SlotIndex::sort(places) };
         if index.is_none() {
             places.sort_unstable_by_key(|&place| rank(place));

@@ -45,7 +45,8 @@ impl SlotIndex {
     /// Returns the position of a slot in the sorted list.
     #[inline]
     pub(super) fn position(&self, (db, slot): DbSlot) -> Option<usize> {
-        let (word, bit) = (self.words[slot.index() / BITS], 1u64 << (slot.index() % BITS));
+        let word = self.words[slot.index() / BITS];
+        let bit = 1u64 << (slot.index() % BITS);
         let is_present = db == self.db && word & bit != 0;
         is_present
             .then(|| self.before[slot.index() / BITS] as usize + (word & (bit - 1)).count_ones() as usize)

@@ -47,7 +47,9 @@ impl Keys<'_> {
         }
         let Effects { writes, dirty, .. } = &mut *self.effects;
         let uncounted = writes.iter_mut().rev().take_while(|write| write.dirty_before == *dirty);
-        uncounted.for_each(|write| write.kind = ChangeKind::Quiet);
+        for write in uncounted {
+        write.kind = ChangeKind::Quiet;
+        }
         *dirty += changes as u64;
     }
 
@@ -62,7 +64,8 @@ impl Keys<'_> {
     #[inline]
     pub fn end_command(&mut self, command: &Command, argv: Argv<'_>, has_counted: bool) {
         if cfg!(debug_assertions) {
-            let (name, spec, effects) = (&command.full_name, &command.spec, &self.effects);
+            let (name, spec) = (&command.full_name, &command.spec);
+            let effects = &self.effects;
             let is_for_keys = !spec.keys.is_empty() && !spec.flags.intersects(Flags::RUNS_SCRIPT);
             if effects.writes.is_empty() {
                 assert!(!(has_counted && is_for_keys), "{name} has counted a change of no key");

@@ -279,7 +279,8 @@ impl Policy {
     }
 
     fn plan_eviction(&mut self, sample: &Sample, settings: &Settings, plan: &mut Plan) {
-        let (counted_bytes, pressure) = (sample.counted_bytes(), sample.container_pressure());
+        let counted_bytes = sample.counted_bytes();
+        let pressure = sample.container_pressure();
         let used_bytes = sample.groups().next().map(|group| group.used_bytes);
         self.overfull_used_bytes =
             self.overfull_used_bytes.or(used_bytes).filter(|_| pressure == Pressure::Overfull);

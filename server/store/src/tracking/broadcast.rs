@@ -128,7 +128,8 @@ impl Broadcasts {
         let thread = if IS_IN_ROUND.get() { OF_ROUND } else { io_thread_index() };
         let mut collected = self.collected[thread].lock();
         let is_first = collected.keys.is_empty();
-        let (known_keys, mut added_bytes) = (&mut collected.keys, 0);
+        let known_keys = &mut collected.keys;
+        let mut added_bytes = 0;
         for (key, by_client) in keys.drain(..) {
             let writer = writer.filter(|_| by_client);
             let known = known_keys.entry(key).or_insert_with_key(|key| {
@@ -160,7 +161,9 @@ impl Tracking {
 
     /// Sends what all threads have collected.
     pub(super) fn broadcast_all(&self, mailboxes: &Mailboxes) {
-        (0..=OF_ROUND).for_each(|thread| self.broadcast(mailboxes, thread));
+        for thread in 0..=OF_ROUND {
+        self.broadcast(mailboxes, thread);
+        }
     }
 
     /// Sends the changed keys that a thread has collected to the clients with BCAST.

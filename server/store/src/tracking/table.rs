@@ -185,7 +185,8 @@ impl Tracking {
         if position.is_none() && table.has_departures.swap(false, Relaxed) {
             position = start_of(table.next_place(None));
         }
-        let (mut checked, mut removed) = (0, 0);
+        let mut checked = 0;
+        let mut removed = 0;
         while let Some((place, cursor)) = position.filter(|_| checked < PRUNED_ITEMS) {
             let next = try_lock(keyspace, place).map(|mut slot| {
                 let clients = self.clients.read();

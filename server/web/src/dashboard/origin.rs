@@ -33,8 +33,8 @@ pub(super) fn check_sender(request: &Request, settings: &Settings) -> Result<(),
     let is_own_site =
         request.header("sec-fetch-site").is_none_or(|site| matches!(site, "same-origin" | "none"));
     let is_own_origin = request.headers.get("origin").is_none_or(|origin| {
-        let (origin, host) =
-            (origin.to_str().unwrap_or_default(), request.header("host").unwrap_or_default());
+        let origin = origin.to_str().unwrap_or_default();
+        let host = request.header("host").unwrap_or_default();
         is_own(origin, host, &settings.http_dashboard_hosts)
     });
     if !is_own_site || !is_own_origin {

@@ -20,12 +20,14 @@ pub(super) struct Recorder {
 impl Recorder {
     /// Records a sample if the HTTP port is open. It reads only counters, so it never delays a command.
     pub(super) fn record(&mut self, server: &Server, now_ms: i64) {
-        let (stats, settings) = (&server.stats, server.settings());
+        let stats = &server.stats;
+        let settings = server.settings();
         if settings.http_port == 0 || server.sentinel.is_some() {
             self.calls = None;
             return stats.history.clear();
         }
-        let (replicas, calls) = (server.replication.replicas(), calls(stats));
+        let replicas = server.replication.replicas();
+        let calls = calls(stats);
         let online = replicas.iter().filter(|replica| replica.is_online());
         stats.history.record(Reading {
             steady_ms: now_ms,
@@ -45,7 +47,8 @@ impl Recorder {
 }
 
 fn traffic(server: &Server) -> Traffic {
-    let (stats, cpu) = (&server.stats, limits::cpu_of_process());
+    let stats = &server.stats;
+    let cpu = limits::cpu_of_process();
     let is_redirect = |code: &[u8]| REDIRECTS.iter().any(|redirect| redirect.as_bytes() == code);
     Traffic {
         commands: stats.sum(|t| &t.processed),

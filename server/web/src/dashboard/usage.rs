@@ -49,7 +49,8 @@ impl Measurement {
             *state = State::Failed { reason: "earlier measurements are still waiting for a node".into() };
             return;
         }
-        let (shared, thread) = (Arc::downgrade(&self.state), self.threads.clone());
+        let shared = Arc::downgrade(&self.state);
+        let thread = self.threads.clone();
         let spawned = std::thread::Builder::new().name("http-memory".into()).spawn(move || {
             let _thread = thread;
             // Count this as search memory, so that it does not cause evictions.

@@ -221,7 +221,8 @@ pub(crate) struct SentinelUp {
 impl SentinelUp {
     pub(crate) fn options(&self) -> Options {
         let SentinelUp { replicas, sentinels, sentinel_port, .. } = *self;
-        let (shape, sentinel) = (Shape::SentinelGroup, self.sentinel.clone());
+        let shape = Shape::SentinelGroup;
+        let sentinel = self.sentinel.clone();
         Options { shape, replicas, sentinels, sentinel_port, sentinel, ..self.setup.options() }
     }
 }

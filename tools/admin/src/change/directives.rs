@@ -33,8 +33,10 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, 
     }
     let is_secret =
         name == "masterauth" || ["pas", "secret", "hash-seed"].iter().any(|part| name.contains(part));
-    let (mut steps, seen) = (Vec::new(), Rc::new(RefCell::new(BTreeSet::from([value.to_vec()]))));
-    let (mut losses, mut is_known) = (Vec::new(), false);
+    let mut steps = Vec::new();
+    let seen = Rc::new(RefCell::new(BTreeSet::from([value.to_vec()])));
+    let mut losses = Vec::new();
+    let mut is_known = false;
     for (at, node) in nodes.chosen_mut() {
         let old = read(node, name)?;
         is_known |= old.is_some();
@@ -63,7 +65,8 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, 
         let set = |value: &[u8]| command(&[&"CONFIG", &"SET", &name, &value]);
         let mut step = Step::new(at, text, vec![set(value)]);
         step.undo = old.as_deref().map(set);
-        let (name, seen) = (name.to_owned(), seen.clone());
+        let name = name.to_owned();
+        let seen = seen.clone();
         steps.push(step.until(move |node| {
             let Some(new) = read(node, &name)? else { return Ok(false) };
             // The reported value can differ, because nodes convert units and clamp some numbers.

@@ -15,9 +15,11 @@ pub(super) fn load(nodes: &Nodes, code: &[u8]) -> Result<Stage, Error> {
     let (masters, replicas): (Vec<_>, Vec<_>) =
         nodes.chosen().partition(|(_, node)| node.role == Role::Master);
     // There is no point in waiting for replicas until every master has the library.
-    let (masters_left, digest) = (Rc::new(Cell::new(masters.len())), digest(code));
+    let masters_left = Rc::new(Cell::new(masters.len()));
+    let digest = digest(code);
     for (at, node) in masters.into_iter().chain(replicas) {
-        let (is_master, old) = (node.role == Role::Master, node.setup.get(Topic::Library, name));
+        let is_master = node.role == Role::Master;
+        let old = node.setup.get(Topic::Library, name);
         let text = match old {
             None => "the library is new",
             Some(old) if old == digest => "no difference",
@@ -33,7 +35,9 @@ pub(super) fn load(nodes: &Nodes, code: &[u8]) -> Result<Stage, Error> {
             });
         }
         let load = Vec::from_iter(is_master.then(|| command(&[&"FUNCTION", &"LOAD", &"REPLACE", &code])));
-        let (name, digest, masters_left) = (name.to_vec(), digest.clone(), masters_left.clone());
+        let name = name.to_vec();
+        let digest = digest.clone();
+        let masters_left = masters_left.clone();
         stage.steps.push(Step::new(at, text.to_owned(), load).until(move |node| {
             let has_library = Setup::of(&mut node.client)?.get(Topic::Library, &name) == Some(&digest);
             if !has_library && masters_left.get() > 0 {

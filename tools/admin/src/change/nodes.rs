@@ -36,13 +36,15 @@ impl Node {
             })?,
             _ => open(logins.servers.clone())?,
         };
-        let (info, setup) = (client.info()?, Setup::of(&mut client)?);
+        let info = client.info()?;
+        let setup = Setup::of(&mut client)?;
         let role = match info.role() {
             Some(ServerRole::Master) => Role::Master,
             Some(ServerRole::Replica) => Role::Replica,
             None => found.role,
         };
-        let (run_id, is_in_cluster) = (info.text("run_id").to_owned(), info.is_in_cluster());
+        let run_id = info.text("run_id").to_owned();
+        let is_in_cluster = info.is_in_cluster();
         Ok(Node { address, role, auth, client, run_id, is_in_cluster, setup })
     }
 
@@ -105,7 +107,9 @@ impl Nodes {
         if has_other_masters && target.master.is_none() && !target.sentinels {
             return Err(Error::refused(&target.node, "monitors several masters: choose one with --master"));
         }
-        let (mut all, mut absent, mut run_ids) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let mut all = Vec::new();
+        let mut absent = Vec::new();
+        let mut run_ids = BTreeSet::new();
         let found = servers.iter().chain(&first.sentinels);
         for (role, node) in in_parallel(found, |found| Ok((found.role, Node::connect(found, logins))))? {
             match node {

@@ -24,7 +24,8 @@ pub(super) fn log_in_with(auth: &mut Auth, name: &[u8], password: &[u8]) {
 }
 
 pub(super) fn add(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec<Stage>, Error> {
-    let (rule, holders) = (rules::password_rule(password), holders(nodes, name)?);
+    let rule = rules::password_rule(password);
+    let holders = holders(nodes, name)?;
     let mut stage = stage_of("Add the new password to", nodes, name, &holders);
     for &at in &holders {
         let old = nodes.all[at].user(name).unwrap_or_default();
@@ -34,7 +35,8 @@ pub(super) fn add(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec<
         }
         let text = if rules::has(old, &rule) { "no difference" } else { "the old passwords stay valid" };
         let step = Step::new(at, text.to_owned(), vec![command(&[&"ACL", &"SETUSER", &name, &rule])]);
-        let (name, rule) = (name.as_bytes().to_vec(), rule.clone());
+        let name = name.as_bytes().to_vec();
+        let rule = rule.clone();
         stage.steps.push(step.until_setup(move |setup| {
             setup.get(Topic::User, &name).is_some_and(|new| rules::has(new, &rule))
         }));
@@ -48,7 +50,8 @@ pub(super) fn keep(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec
             "{error}. If the nodes do not have the new password, run 'change add-password' first"
         )));
     }
-    let (rule, holders) = (rules::password_rule(password), holders(nodes, name)?);
+    let rule = rules::password_rule(password);
+    let holders = holders(nodes, name)?;
     let mut stage = stage_of("Remove the old passwords of", nodes, name, &holders);
     for &at in &holders {
         let node = &mut nodes.all[at];
@@ -69,7 +72,8 @@ pub(super) fn keep(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec
             commands.push(command(&[&"CONFIG", &"SET", &"requirepass", &password]));
             stage.saves = &[Topic::User, Topic::Directive];
         }
-        let (name, rule) = (name.as_bytes().to_vec(), rule.clone());
+        let name = name.as_bytes().to_vec();
+        let rule = rule.clone();
         stage.steps.push(Step::new(at, text, commands).until_setup(move |setup| {
             setup.get(Topic::User, &name).is_some_and(|new| rules::passwords(new) == [&rule])
         }));
@@ -137,8 +141,8 @@ fn switch_links(
             stage.needs_sentinels |= step.is_some();
             stage.steps.extend(step);
         } else if is_caller {
-            let (set, password) =
-                (command(&[&"CONFIG", &"SET", &"masterauth", &password]), password.to_vec());
+            let set = command(&[&"CONFIG", &"SET", &"masterauth", &password]);
+            let password = password.to_vec();
             let step = Step::new(at, "masterauth".to_owned(), vec![set]);
             stage.steps.push(
                 step.until(move |node| Ok(directives::read(node, "masterauth")?.as_ref() == Some(&password))),

@@ -108,7 +108,8 @@ impl<'a> Trial<'a> {
         if dependants.is_empty() {
             return Ok(());
         }
-        let (temporary, old) = (self.temporary.as_bytes(), node.user(user).unwrap_or_default());
+        let temporary = self.temporary.as_bytes();
+        let old = node.user(user).unwrap_or_default();
         let roles = rules::roles(old).map(|name| if name == self.role.as_bytes() { temporary } else { name });
         let copy = [&rules::rights(old)[..], b" off role=", &Vec::from_iter(roles).join(&b',')].concat();
         let mut commands =

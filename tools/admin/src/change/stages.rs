@@ -61,7 +61,8 @@ impl Stage {
         name: Option<&str>,
         steps: impl IntoIterator<Item = Step>,
     ) -> Stage {
-        let (name, steps) = (name.map(str::to_owned), steps.into_iter().collect());
+        let name = name.map(str::to_owned);
+        let steps = steps.into_iter().collect();
         Stage { title, saves, name, steps, losses: Vec::new(), needs_sentinels: false }
     }
 
@@ -107,7 +108,8 @@ pub(super) fn run(
     if !at_risk.is_empty() && !target.no_save {
         plan.steps.push(include_warning(&Vec::from_iter(at_risk).join(" ")));
     }
-    let (permit, question) = (Permit::of(&plan.losses), prompt::is_interactive().then_some("Continue?"));
+    let permit = Permit::of(&plan.losses);
+    let question = prompt::is_interactive().then_some("Continue?");
     if plan.approve_asking(question, &permit, target.consent)?.is_none() {
         return Ok(());
     }
@@ -135,7 +137,9 @@ fn reason_of(error: &Error) -> String {
 fn run_stage(nodes: &mut Nodes, stage: &Stage, saves: bool, interrupt: &Interrupt) -> Result<(), Error> {
     let mut failures =
         Vec::from_iter(stage.absent(nodes).iter().map(|error| format!("not reached: {error}")));
-    let (mut done, mut is_harmful, mut advice) = (Vec::new(), false, "");
+    let mut done = Vec::new();
+    let mut is_harmful = false;
+    let mut advice = "";
     // The nodes that are known to be unchanged, each with its reason for refusing.
     let mut refusals = Vec::new();
     for step in &stage.steps {

@@ -34,7 +34,8 @@ pub(super) fn warning(node: &mut Node, name: &str, value: &str) -> Result<Option
         return Ok(None);
     }
     let name = &name.replace("min-slaves-", "min-replicas-");
-    let (info, is_yes) = (node.client.info()?, value.eq_ignore_ascii_case("yes"));
+    let info = node.client.info()?;
+    let is_yes = value.eq_ignore_ascii_case("yes");
     let has_failed_save = info.text("rdb_last_bgsave_status") == "err";
     let reason = match name.as_str() {
         "min-replicas-to-write" | "min-replicas-max-lag" => {
@@ -79,7 +80,8 @@ fn few_good_replicas(changed: &Changed<'_>, info: &Info) -> Option<String> {
 }
 
 fn few_members(changed: &Changed<'_>, info: &Info) -> Option<String> {
-    let (in_sync, needed) = (InSync::of(info), changed.number("min-sync-replicas"));
+    let in_sync = InSync::of(info);
+    let needed = changed.number("min-sync-replicas");
     let members = match in_sync.status {
         InSyncStatus::Off => info.replicas().filter(|replica| replica.is_online).count(),
         _ => in_sync.set.len(),

@@ -39,7 +39,8 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, given: &str, password: &[u8]) -
         return Err(Error::Usage("a username must be a single word".into()));
     }
     let wanted = complete_rules(nodes, name, given, password)?;
-    let (links, mut steps) = (links(nodes, name), Vec::new());
+    let links = links(nodes, name);
+    let mut steps = Vec::new();
     for (at, node) in nodes.chosen_mut() {
         let clients = clients(node, name)?;
         let new = try_rules(node, name, &wanted, &Vec::from_iter(clients.iter().chain(&links)))?;
@@ -64,15 +65,16 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, given: &str, password: &[u8]) -
 
 pub(super) fn delete(nodes: &mut Nodes, name: &str) -> Result<Stage, Error> {
     nodes.require_users()?;
-    let (links, mut steps) = (links(nodes, name), Vec::new());
+    let links = links(nodes, name);
+    let mut steps = Vec::new();
     for (at, node) in nodes.chosen_mut() {
         if let Some(dependant) = clients(node, name)?.first().or(links.first()) {
             return Err(lockout(node, dependant, "log in"));
         }
         let text =
             node.user(name).map_or("no such user".to_owned(), |old| format!("- {}", rules::shown(old)));
-        let (step, name) =
-            (Step::new(at, text, vec![command(&[&"ACL", &"DELUSER", &name])]), name.to_owned());
+        let step = Step::new(at, text, vec![command(&[&"ACL", &"DELUSER", &name])]);
+        let name = name.to_owned();
         steps.push(step.until_setup(move |setup| setup.get(Topic::User, name.as_bytes()).is_none()));
     }
     Ok(Stage::new(format!("Delete {}", Topic::User.naming(&[name])), &[Topic::User], Some(name), steps))

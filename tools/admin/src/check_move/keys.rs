@@ -22,7 +22,8 @@ pub(super) fn of_absent_types(
         let [next, keys] = page.items() else {
             return Err(ClientError::Reply("invalid reply to SCAN".into()));
         };
-        let (keys, mut commands) = (keys.items(), Vec::new());
+        let keys = keys.items();
+        let mut commands = Vec::new();
         for key in keys {
             write_command(&mut commands, [b"TYPE", key.bytes().unwrap_or_default()].into_iter());
         }

@@ -56,7 +56,9 @@ impl Alignment {
         let give = |what: &str| format!("Copy {what} from the other nodes to {address}.");
         for gap in &gaps {
             plan.steps.push(give(&gap.describe()));
-            let (name, old, wanted) = (gap.name.to_vec(), gap.own.map(Vec::from), gap.wanted.to_vec());
+            let name = gap.name.to_vec();
+            let old = gap.own.map(Vec::from);
+            let wanted = gap.wanted.to_vec();
             plan.changes.push(Change { topic: gap.topic, name, old, wanted, command: gap.command() });
         }
         note_directives(&mut cluster.members[new], &gaps)?;
@@ -112,7 +114,9 @@ impl Alignment {
         if let Some(error) = refusal(&replies[..self.changes.len()]) {
             return Err(Error::Usage(format!("{error}. To add the node as it is, pass --keep-settings")));
         }
-        refusal(&replies).inspect(|error| print_line!("Warning: a restart would lose this. {error}"));
+        if let Some(error) = refusal(&replies) {
+        print_line!("Warning: a restart would lose this. {error}");
+        }
         let setup = Setup::of(&mut member.client)?;
         match self.changes.iter().find(|change| !change.is_in(&setup)) {
             Some(change) => Err(Error::refused(
@@ -183,7 +187,8 @@ pub(super) fn require_saved(cluster: &mut Cluster, ids: &[String]) -> Result<(),
 
 /// If a restarted member has lost settings that it had `before`, restores them and returns an error.
 pub(super) fn require_kept(member: &mut Member, before: &Setup) -> Result<(), Error> {
-    let (address, after) = (member.node.address.clone(), Setup::of(&mut member.client)?);
+    let address = member.node.address.clone();
+    let after = Setup::of(&mut member.client)?;
     let mut gaps = alignment::gaps(&after, &[(&address, before)]);
     // If the node had saved its directives, any difference is a deliberate edit of its config file.
     gaps.retain(|gap| gap.topic != Topic::Directive || !before.tells_unsaved());

@@ -16,7 +16,8 @@ use survey::clock::wait_for;
 use survey::{Error, Interrupt};
 
 pub(super) fn run(args: &Announce, interrupt: &Interrupt) -> Result<(), Error> {
-    let (folder, host) = (DeploymentFolder::open(&args.dir, Deployment::Cluster)?, args.client_host.as_str());
+    let folder = DeploymentFolder::open(&args.dir, Deployment::Cluster)?;
+    let host = args.client_host.as_str();
     if folder.nodes[0].role != Role::ClusterNode {
         return Err(Error::Usage(
             "a standalone server sends no redirects, so it needs no port mapping".into(),

@@ -126,7 +126,9 @@ impl<'a> Changer<'a> {
         timeout_ms: u64,
         mut obstacle: impl FnMut(&mut Cluster) -> Option<String>,
     ) -> Result<(), Error> {
-        let (watch, mut due_ms, mut printed) = (Stopwatch::start(), QUIET_MS, String::new());
+        let watch = Stopwatch::start();
+        let mut due_ms = QUIET_MS;
+        let mut printed = String::new();
         steady::wait_until(&mut self.cluster, timeout_ms, self.interrupt, |cluster| {
             obstacle(cluster).inspect(|text| {
                 if watch.elapsed_ms() >= due_ms && *text != printed {

@@ -44,7 +44,8 @@ pub(super) fn wait_healthy(
 /// Returns the state of the cluster if it is healthy, or else its first problem.
 fn healthy(addresses: &[Address], auth: &Auth) -> Result<Survey, String> {
     let survey = survey(&addresses[0], auth).map_err(|error| error.to_string())?;
-    let (have, want) = (survey.view().members().count(), addresses.len());
+    let have = survey.view().members().count();
+    let want = addresses.len();
     if have < want {
         return Err(format!("{} knows {have} of {want} nodes", addresses[0]));
     }
@@ -109,12 +110,15 @@ pub(super) fn print_migrations(survey: &Survey) {
 
 pub(super) fn run(args: &Inspect) -> Result<(), Error> {
     let survey = survey_for_report(&args.seed.node, &args.seed.login.auth()?)?;
-    let (view, warning) = (survey.view(), rules::warning(&survey));
+    let view = survey.view();
+    let warning = rules::warning(&survey);
     if args.json {
         return Report::of(&survey, warning).print();
     }
-    let (nodes, masters) = (view.members().count(), view.members().filter(|node| node.is_master()).count());
-    let (replicas, covered) = (nodes - masters, view.covered());
+    let nodes = view.members().count();
+    let masters = view.members().filter(|node| node.is_master()).count();
+    let replicas = nodes - masters;
+    let covered = view.covered();
     print_line!(
         "{}: {}, {}; {covered} of {SLOT_COUNT} slots covered",
         plural(nodes, "node"),
@@ -130,6 +134,8 @@ pub(super) fn run(args: &Inspect) -> Result<(), Error> {
     if result.is_ok() {
         print_line!("All nodes agree, the cluster is healthy.");
     }
-    warning.inspect(|warning| print_line!("{warning}"));
+    if let Some(warning) = warning {
+    print_line!("{warning}");
+    }
     result
 }

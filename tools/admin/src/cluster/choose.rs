@@ -111,7 +111,8 @@ fn unsettled(cluster: &mut Cluster, id: &str, peers: &[Node]) -> Result<Option<S
     let Some(winner) = cluster.find_master(id) else {
         return Ok(Some("the chosen node is not a master".into()));
     };
-    let (master, slots) = (cluster.members[winner].client.info()?, cluster.node(winner).slots.clone());
+    let master = cluster.members[winner].client.info()?;
+    let slots = cluster.node(winner).slots.clone();
     let mut obstacle = None;
     for member in &mut cluster.members {
         let address = member.node.address.clone();
@@ -133,7 +134,8 @@ fn unsettled(cluster: &mut Cluster, id: &str, peers: &[Node]) -> Result<Option<S
 }
 
 fn not_serving(cluster: &mut Cluster, id: &str) -> Option<String> {
-    let (winner, has_all_slots) = (cluster.find_master(id)?, cluster.uncovered().is_empty());
+    let winner = cluster.find_master(id)?;
+    let has_all_slots = cluster.uncovered().is_empty();
     let member = &mut cluster.members[winner];
     (has_all_slots && !member.is_state_ok().unwrap_or(false))
         .then(|| format!("{} reports that the cluster is down", member.node.address))

@@ -31,7 +31,8 @@ pub(super) fn increment_during<T>(
 
 /// Writes until `stop` is set, or the connection ends.
 fn increment(mut master: Client, key: &str, stop: &AtomicBool) -> u64 {
-    let (connection, mut acknowledged) = (master.connection(), 0);
+    let connection = master.connection();
+    let mut acknowledged = 0;
     while !stop.load(Ordering::Relaxed) {
         (0..PIPELINE).for_each(|_| connection.queue(&["INCR", key]));
         if connection.flush().is_err() {

@@ -260,10 +260,13 @@ impl<'a> Test<'a> {
         let watch = Stopwatch::start();
         process::kill(self.victim)?;
         self.has_killed.store(true, Ordering::Relaxed);
-        let (mut detected_ms, mut promotion, mut writable_ms) = (None, None, None);
+        let mut detected_ms = None;
+        let mut promotion = None;
+        let mut writable_ms = None;
         wait_for("a replica to be promoted", STEP_TIMEOUT_MS, self.interrupt, || {
             for client in &mut replicas {
-                let (reply, ms) = (client.call(&probe), watch.elapsed_ms());
+                let reply = client.call(&probe);
+                let ms = watch.elapsed_ms();
                 if reply.as_ref().err().is_none_or(|error| error.code() == "NOREPLICAS") {
                     promotion.get_or_insert_with(|| (ms, client.address().clone()));
                 }

@@ -35,7 +35,8 @@ pub(super) fn run(args: &Rebalance, interrupt: &Interrupt) -> Result<(), Error> 
     if weights.iter().all(|&weight| weight == 0.0) {
         return Err(Error::Usage("at least one master needs a weight above 0".into()));
     }
-    let (slots, loads) = (cluster.slots_of(&masters), measure(cluster, args, interrupt)?);
+    let slots = cluster.slots_of(&masters);
+    let loads = measure(cluster, args, interrupt)?;
     let plan = match &loads {
         Some(loads) => load::even_out(&slots, &loads.by_slot, &weights, loads.tolerance),
         None => {
@@ -46,7 +47,8 @@ pub(super) fn run(args: &Rebalance, interrupt: &Interrupt) -> Result<(), Error> 
     print_line!("{}", comparison(cluster, &masters, &plan.transfers, loads.as_ref()));
     if let Some(Loads { name, by_slot, format, .. }) = &loads {
         for &(slot, owner) in &plan.too_heavy {
-            let (load, owner) = (format(by_slot[usize::from(slot)]), &cluster.node(masters[owner]).address);
+            let load = format(by_slot[usize::from(slot)]);
+            let owner = &cluster.node(masters[owner]).address;
             print_line!(
                 "Slot {slot} alone exceeds the share of {owner} ({name}: {load}). A slot cannot be split."
             );

@@ -56,8 +56,8 @@ pub(super) fn run(args: &Restart, interrupt: &Interrupt) -> Result<(), Error> {
         plan.losses.extend(rollout.loss(member));
     }
     rollout.require_saved()?;
-    let (steps, permit) =
-        (plan.steps.clone(), Permit::to_delete(args.allow_outage.then(|| Data::Keys(Keys::all()))));
+    let steps = plan.steps.clone();
+    let permit = Permit::to_delete(args.allow_outage.then(|| Data::Keys(Keys::all())));
     let Some(approval) = plan.approve_briefly(&permit, args.consent)? else { return Ok(()) };
     for (step, node) in steps.iter().zip(&nodes) {
         print_line!("{step}");
@@ -168,7 +168,8 @@ impl Rollout<'_> {
 
     /// Runs the command, and waits until the node is back and has caught up.
     fn restart(&mut self, id: &str) -> Result<(), Error> {
-        let (interrupt, member) = (self.changer.interrupt, self.member(id)?);
+        let interrupt = self.changer.interrupt;
+        let member = self.member(id)?;
         let node = self.changer.cluster.as_known(member).clone();
         let before = infos(&mut self.changer.cluster);
         let old = before.get(id).ok_or_else(|| Error::refused(&node.address, "does not respond to INFO"))?;

@@ -11,9 +11,11 @@ use survey::table::{Align, Table};
 use survey::{Error, Interrupt, machines};
 
 pub(super) fn failover(args: &Failover, interrupt: &Interrupt) -> Result<(), Error> {
-    let (mut changer, timeout_ms) = (Changer::at(&args.seed, args.consent, interrupt)?, args.timeout * 1000);
+    let mut changer = Changer::at(&args.seed, args.consent, interrupt)?;
+    let timeout_ms = args.timeout * 1000;
     // Read the roles before waiting, so that a failover that happens in the meantime is not undone.
-    let (node, cluster) = (changer.require(&args.node)?, &changer.cluster);
+    let node = changer.require(&args.node)?;
+    let cluster = &changer.cluster;
     let old = cluster.find_master(node.master.as_ref().unwrap_or(&node.id)).ok_or_else(|| {
         Error::refused(
             &node.address,

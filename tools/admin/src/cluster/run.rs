@@ -46,7 +46,8 @@ pub(super) fn run(args: &Run, interrupt: &Interrupt) -> Result<ExitCode, Error> 
 fn variables(folder: &DeploymentFolder) -> Vec<(String, OsString)> {
     let list =
         |role| folder.with_role(role).map(|node| node.address().to_string()).collect::<Vec<_>>().join(",");
-    let (first, sentinels) = (folder.nodes[0].address(), list(Role::Sentinel));
+    let first = folder.nodes[0].address();
+    let sentinels = list(Role::Sentinel);
     let variables = [
         ("BALAS_NODES", list(folder.nodes[0].role)),
         ("BALAS_HOST", first.host.clone()),

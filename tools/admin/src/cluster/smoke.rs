@@ -41,7 +41,8 @@ impl Score {
 }
 
 pub(super) fn run(args: &Test) -> Result<(), Error> {
-    let (seed, auth) = (&args.seed.node, &args.seed.login.auth()?);
+    let seed = &args.seed.node;
+    let auth = &args.seed.login.auth()?;
     let survey = check::survey(seed, auth)?;
     let mut router = Router::new(seed, auth);
     router.set_owners(survey.view());

@@ -37,7 +37,8 @@ impl Runner<'_, '_> {
     /// Polls the members until all of them know the node or, if it `has_left`, none does. The steps have already
     /// verified its role and slots.
     fn confirm(&mut self, has_left: bool) -> Result<(), Error> {
-        let (id, name) = (&self.facts.node(self.subject).id, self.name);
+        let id = &self.facts.node(self.subject).id;
+        let name = self.name;
         if has_left {
             // The node has been reset, so it cannot be used to reach the cluster.
             self.changer.cluster.members.retain(|member| member.node.id != *id);
@@ -62,7 +63,9 @@ impl Runner<'_, '_> {
 
     /// Adds a step's description and data losses to the plan.
     fn describe(&mut self, step: &Step, permit: &mut Permit) -> Result<(), Error> {
-        let (subject, name, is_new) = (self.subject, self.name, self.is_new());
+        let subject = self.subject;
+        let name = self.name;
+        let is_new = self.is_new();
         let (node, Changer { cluster, plan, .. }) = (self.facts.node(subject), &mut *self.changer);
         match step {
             Step::Align => plan.steps.extend(self.alignment.steps.clone()),
@@ -102,7 +105,9 @@ impl Runner<'_, '_> {
     }
 
     fn run(&mut self, step: &Step, approval: &Approval) -> Result<(), Error> {
-        let (subject, name, is_new) = (self.subject, self.name, self.is_new());
+        let subject = self.subject;
+        let name = self.name;
+        let is_new = self.is_new();
         let Runner { changer, facts, .. } = self;
         match step {
             Step::Align => self.alignment.apply(&mut changer.cluster.members[subject], approval),
@@ -191,7 +196,8 @@ fn wait_for_data(changer: &mut Changer<'_>, replica: &Address) -> Result<(), Err
 /// Returns a warning if the master of a running replica refuses writes without it.
 fn warning_of_refusals(cluster: &mut Cluster, replica: &Node) -> Option<String> {
     let id = replica.master.as_ref()?;
-    let (master, leaving) = (cluster.find_master(id)?, cluster.find(&replica.id)?);
+    let master = cluster.find_master(id)?;
+    let leaving = cluster.find(&replica.id)?;
     let directive = replicas::lacking(cluster, master, leaving, cluster.replicas_of(id).len())?;
     Some(format!("Warning: {} will then reject writes because of {directive}.", cluster.node(master).address))
 }

@@ -93,7 +93,8 @@ fn unknown_command(
     if meant.is_empty() {
         meant = suggest::commands(tree, word);
     }
-    let (name, with_cli) = (full_name(parent), format!("balas cli {word}"));
+    let name = full_name(parent);
+    let with_cli = format!("balas cli {word}");
     if name == "balas" && server_has(&word.to_lowercase()) {
         meant.insert(0, &with_cli);
     }

@@ -104,7 +104,9 @@ fn client(name: &'static str, usage: &'static str, command_help: &'static str) -
 ///                       which can continue.
 /// ```
 fn options_in(usage: &'static str) -> Vec<Arg> {
-    let (mut options, mut heading, mut lines) = (Vec::new(), "", usage.lines().peekable());
+    let mut options = Vec::new();
+    let mut heading = "";
+    let mut lines = usage.lines().peekable();
     while let Some(line) = lines.next() {
         if !line.trim_start().starts_with('-') {
             heading = line.strip_suffix(':').unwrap_or(heading);

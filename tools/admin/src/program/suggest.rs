@@ -71,7 +71,8 @@ pub(crate) fn directive(name: &str) -> Option<&'static str> {
 /// Returns advice for an unknown directive. If `is_argument`, it came from the command line with its `--` stripped.
 /// The advice never repeats the word, which may contain a password.
 pub fn advice_for_directive(word: &str, is_argument: bool) -> Option<String> {
-    let (name, dashes) = (word.split(['=', ':']).next()?, if is_argument { "--" } else { "" });
+    let name = word.split(['=', ':']).next()?;
+    let dashes = if is_argument { "--" } else { "" };
     if name != word && config::row_of(name).is_some() {
         return Some(format!("Separate the name and the value with a space: {dashes}{name} VALUE"));
     }

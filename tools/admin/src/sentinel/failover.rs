@@ -24,7 +24,8 @@ use survey::{Error, Interrupt, Logins, SentinelGroup, prompt};
 const WARM_UP_MS: u64 = 1000;
 
 pub(super) fn run(args: &SentinelFailover, interrupt: &Interrupt) -> Result<(), Error> {
-    let (seed, logins) = (&args.seed.sentinel, args.seed.login.load()?);
+    let seed = &args.seed.sentinel;
+    let logins = args.seed.login.load()?;
     let (name, group) = healthy_group(args, &logins)?;
     let old = group.first.views[0].master_address();
     let method = Method::of(&group);
@@ -51,7 +52,8 @@ pub(super) fn test(args: &SentinelFailoverTest, interrupt: &Interrupt) -> Result
 
     let sentinels: Vec<Address> = group.answers().map(|(address, _)| address.clone()).collect();
     let target = Target { sentinels: &sentinels, master: &name, logins: &logins };
-    let (target, stop) = (&target, &AtomicBool::new(false));
+    let target = &target;
+    let stop = &AtomicBool::new(false);
     let (failover, writers) = std::thread::scope(|scope| {
         let writers = [Asks::AfterErrors, Asks::Always]
             .map(|asks| scope.spawn(move || Writer::new(target, asks).run(stop)));
@@ -121,7 +123,8 @@ fn report(name: &str, old: &Address, failover: &Done, writers: [Writer<'_>; 2]) 
         ("longest pause", Align::Right),
         ("lost writes", Align::Right),
     ]);
-    let (mut lost, mut clients) = (0, Vec::new());
+    let mut lost = 0;
+    let mut clients = Vec::new();
     for mut writer in writers {
         let lost_here = writer.count_lost()?;
         lost += lost_here;

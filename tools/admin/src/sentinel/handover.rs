@@ -199,7 +199,8 @@ impl Handover<'_> {
         old: Client,
         interrupt: &Interrupt,
     ) -> Result<Outcome, Error> {
-        let (mut old, mut has_told) = (Some(old), false);
+        let mut old = Some(old);
+        let mut has_told = false;
         // Use short timeouts, so that the pause cannot expire during a request.
         let mut login = self.logins.sentinels.clone();
         login.socket.timeouts = Timeouts { connect: Some(QUESTION_TIMEOUT), io: Some(QUESTION_TIMEOUT) };

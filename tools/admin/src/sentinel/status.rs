@@ -12,8 +12,8 @@ use survey::{Error, Logins, Scope, SentinelGroup, Survey, rules};
 pub(super) fn run(seed: &Address, logins: &Logins, is_json: bool) -> Result<(), Error> {
     let group = Survey::of_sentinels(seed, logins, Scope::FirstSentinel)?;
     let errors = group.servers.values().filter_map(|answer| answer.as_ref().err());
-    let (in_sync, mut outages) =
-        (rules::in_sync::Findings::of_sentinels(&group), rules::sentinel::outages(&group));
+    let in_sync = rules::in_sync::Findings::of_sentinels(&group);
+    let mut outages = rules::sentinel::outages(&group);
     outages.extend(rules::restarts::of_sentinels(&group).into_iter().map(|problem| problem.text));
     if is_json {
         let notes = errors.map(ToString::to_string).chain(in_sync.summary().map(|finding| finding.text));
@@ -23,7 +23,9 @@ pub(super) fn run(seed: &Address, logins: &Logins, is_json: bool) -> Result<(), 
         print_line!("  note: {error}");
     }
     for view in &group.first.views {
-        let (name, master, quorum) = (view.name(), view.master_address(), view.quorum());
+        let name = view.name();
+        let master = view.master_address();
+        let quorum = view.quorum();
         print_line!(
             "{name}: the master is {master}. Quorum {quorum} of {}\n",
             plural(view.sentinel_count(), "Sentinel")

@@ -17,7 +17,8 @@ pub(super) fn print(report: &Report) {
     if report.measured_keys == 0 {
         print_line!("No keys were found.");
     } else {
-        let (about, keys) = (if report.is_exact { "" } else { "About " }, counted(total.keys, "key", "keys"));
+        let about = if report.is_exact { "" } else { "About " };
+        let keys = counted(total.keys, "key", "keys");
         print_line!(
             "{about}{} in {keys}. Without expiry: {} of the memory, {} of the keys.\n",
             bytes(total.bytes),
@@ -85,7 +86,8 @@ fn print_largest(report: &Report) {
         [(title, Left), ("memory", Right), ("type", Left), ("expires", Left), ("db", Right), ("where", Left)];
     let mut table = Table::new(&columns);
     for key in report.largest_keys.iter().take(KEYS_MAX) {
-        let (name, expires) = (shortened(&key.name), if key.has_expiry { "yes" } else { "no" });
+        let name = shortened(&key.name);
+        let expires = if key.has_expiry { "yes" } else { "no" };
         table.row([
             name,
             bytes(key.bytes),

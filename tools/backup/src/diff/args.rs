@@ -117,7 +117,9 @@ macro_rules! side_options {
         impl $name {
             fn over(&self, uri: Access) -> Own {
                 let text = |option: &Option<String>| option.clone().unwrap_or_default();
-                let (cacert, cert, key) = (text(&self.cacert), text(&self.cert), text(&self.key));
+                let cacert = text(&self.cacert);
+                let cert = text(&self.cert);
+                let key = text(&self.key);
                 let tls = TlsFlags { cacert, cert, key, sni: self.sni.clone(), ..TlsFlags::default() };
                 let variable =
                     std::env::var(concat!("BALASCLI_", $side, "_AUTH")).ok().filter(|text| !text.is_empty());

@@ -28,7 +28,8 @@ impl Files {
     pub(super) fn open(path: &Path, args: &Args) -> Result<Files, Error> {
         let location = Location::parse(path, args.storage, args.wait)?;
         let failed = |error| location.error("read", error);
-        let (mut sources, mut is_series) = (vec![location.clone()], false);
+        let mut sources = vec![location.clone()];
+        let mut is_series = false;
         if location.is_directory().map_err(failed)? {
             let Listing { files, directories } = location.list().map_err(failed)?;
             // If the directory has an AOF, its RDB files lack the latest writes.

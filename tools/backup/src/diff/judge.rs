@@ -164,7 +164,8 @@ impl Judge<'_> {
             let db = self.databases.map(|databases| databases[number]);
             let keys =
                 Vec::from_iter(wanted.iter().map(|suspect| (db.unwrap_or(suspect.db), &suspect.key[..])));
-            let (readings, at_ms) = (servers.read_keys(&keys)?, queue.watch.elapsed_ms());
+            let readings = servers.read_keys(&keys)?;
+            let at_ms = queue.watch.elapsed_ms();
             wanted
                 .iter_mut()
                 .zip(readings)

@@ -232,8 +232,8 @@ fn note_servers(side: &Side, name: &str, slots: &SlotSet, report: &mut Report) {
         node.warnings().for_each(|warning| report.note(warning));
         let offset_ms = node.reader.clock_offset_ms;
         if offset_ms.unsigned_abs() >= SKEW_MS_NOTED {
-            let (seconds, way) =
-                (offset_ms.abs() as f64 / 1000.0, if offset_ms > 0 { "ahead of" } else { "behind" });
+            let seconds = offset_ms.abs() as f64 / 1000.0;
+            let way = if offset_ms > 0 { "ahead of" } else { "behind" };
             report.note(format!("The clock on {} is {seconds:.1} s {way} the local clock.", node.address()));
         }
     }
@@ -242,7 +242,8 @@ fn note_servers(side: &Side, name: &str, slots: &SlotSet, report: &mut Report) {
 fn compare_definitions(sides: &mut [Side; 2], report: &mut Report) -> Result<(), Error> {
     let is_live = sides.iter().any(|side| side.servers().is_some());
     let mut read = || in_parallel(sides.iter_mut(), Side::definitions);
-    let (mut found, mut trial) = (read()?, Report::default());
+    let mut found = read()?;
+    let mut trial = Report::default();
     definitions::compare([&found[0], &found[1]], &mut trial);
     if is_live && trial.differences() > 0 {
         sleep(DEFINITIONS_LAG_MS);

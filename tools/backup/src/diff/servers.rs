@@ -40,7 +40,8 @@ pub(super) struct Servers {
 
 impl Servers {
     pub(super) fn find(own: Own, other_has_tls: bool, args: &Args) -> Result<Servers, Error> {
-        let (seed, mut logins) = (own.access.address(), args.login.load_for(own.access, other_has_tls)?);
+        let seed = own.access.address();
+        let mut logins = args.login.load_for(own.access, other_has_tls)?;
         logins.sentinels.password =
             own.sentinel_password.map(String::into_bytes).or(logins.sentinels.password);
         let mut deployment = Deployment::at(&seed, logins, own.master.clone())?;
@@ -51,7 +52,8 @@ impl Servers {
         if only_node {
             require_one_node(&seed, deployment.auth())?;
         }
-        let (pace, wait_s) = (Arc::new(Pace::new(args.rate)), args.wait);
+        let pace = Arc::new(Pace::new(args.rate));
+        let wait_s = args.wait;
         let (nodes, gaps, owners) = Default::default();
         Ok(Servers { deployment, only_node, nodes, gaps, evictions: Vec::new(), owners, pace, wait_s })
     }
@@ -139,7 +141,8 @@ impl Servers {
 
     /// Reads all keys. Begins again if a scan may have missed some, because they have moved or a node was replaced.
     pub(super) fn read(&mut self, scope: &Scope, progress: &Progress) -> Result<Vec<Inventory>, Error> {
-        let (mut patience, mut scans) = (Patience::new(self.wait_s), 0);
+        let mut patience = Patience::new(self.wait_s);
+        let mut scans = 0;
         patience.bar = progress.bar.clone();
         loop {
             let mut has_read = false;

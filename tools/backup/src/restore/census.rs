@@ -50,9 +50,11 @@ impl Census {
     }
 
     fn of_scope(target: &mut Target, job: &Job, indexes: &Indexes) -> Result<Census, Error> {
-        let (census, slots) = (Mutex::new(Census::new()), job.scope.with_doubtful());
+        let census = Mutex::new(Census::new());
+        let slots = job.scope.with_doubtful();
         in_parallel(&mut target.masters, |master| {
-            let (keys, question) = (job.scope.keys_in(&slots.and(&master.slots)), question(master));
+            let keys = job.scope.keys_in(&slots.and(&master.slots));
+            let question = question(master);
             master.call_for_keys(&keys, question, |db, key, reply| {
                 census.lock().expect("no thread panics").add(db, key, &reply, indexes);
             })

@@ -34,7 +34,8 @@ impl Changes {
 
     pub(super) fn plan(&self, target: &Target, job: &Job) -> Plan {
         let keys = |count| counted(count, "key", "keys");
-        let (present, new) = (keys(target.keys()), keys(job.contents.keys));
+        let present = keys(target.keys());
+        let new = keys(job.contents.keys);
         let mut plan = Plan::default();
         plan.steps.push(format!("The target has {present}. The files provide {new}."));
         if job.contents.other_keys > 0 {

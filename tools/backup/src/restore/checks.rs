@@ -58,7 +58,8 @@ pub(super) fn accepts_writes(target: &mut Target) -> Result<(), Error> {
             || InSync::of(info).status == InSyncStatus::TooFew
             || [info.text("aof_last_write_status"), info.text("rdb_last_bgsave_status")].contains(&"err")
     };
-    let (is_cluster, needs_key) = (target.is_cluster(), target.needs_key());
+    let is_cluster = target.is_cluster();
+    let needs_key = target.needs_key();
     let is_needed =
         |master: &Master| master.is_claimed || needs_key && master.slots.contains(Slot::of(CHECKPOINT_KEY));
     for master in target.masters.iter_mut().filter(|master| is_needed(master)) {
@@ -94,7 +95,8 @@ fn refusal(master: &mut Master, job: &Job) -> Result<Option<String>, Error> {
     }
     for (module, key) in forms.iter().filter_map(|(form, key)| Some((form.module()?, key))) {
         if lacks_command(master, module.witness()) {
-            let (key, name) = (printable(key), module.name());
+            let key = printable(key);
+            let name = module.name();
             return Ok(Some(format!(
                 "the key '{key}' requires the module '{name}'. Use --match to select other keys"
             )));

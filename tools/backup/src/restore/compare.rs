@@ -20,7 +20,8 @@ struct Absent {
 pub(super) fn run(target: &mut Target, job: &Job, libraries: u64) -> Result<(), Error> {
     target.reconnect()?;
     let checkpoints = u64::from(Checkpoint::in_key(target)?.is_some());
-    let (sent, present) = (job.contents.keys, target.keys().saturating_sub(checkpoints));
+    let sent = job.contents.keys;
+    let present = target.keys().saturating_sub(checkpoints);
     let was_empty = job.mode == Mode::Refuse && job.scope.db.is_none() || job.replaces_all();
     let absent = if was_empty && sent == present { Absent::default() } else { look_for_keys(target, job)? };
     if let Some(key) = absent.first_missing {
@@ -75,7 +76,8 @@ pub(super) fn ask_for_keys(
     mut take: impl FnMut(AskedKey, Value),
 ) -> Result<(), Error> {
     let bar = progress::of_keys(activity, job.contents.keys);
-    let (mut batch, mut keys) = (Batch::default(), Vec::new());
+    let mut batch = Batch::default();
+    let mut keys = Vec::new();
     // Each key is paired with the earliest time at which it may have expired.
     let mut ask = |batch: Batch, keys: &mut Vec<(Vec<u8>, i64)>| {
         let replies = target.exchange(&batch)?;

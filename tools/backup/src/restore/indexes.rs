@@ -31,7 +31,8 @@ pub(super) struct Indexes {
 
 impl Indexes {
     pub(super) fn compare(target: &mut Target, job: &Job) -> Result<Indexes, Error> {
-        let (mut indexes, saved) = (Indexes::default(), &job.contents.indexes);
+        let mut indexes = Indexes::default();
+        let saved = &job.contents.indexes;
         let are_wanted = job.scope.pattern.is_none() && job.scope.has_db(0);
         let wanted = saved.iter(Kind::Index).filter(|_| are_wanted);
         let mut is_listed = true;
@@ -168,7 +169,8 @@ impl Indexes {
             return Ok(());
         }
         approval.require(&self.losses)?;
-        let (saved, replaces) = (&job.contents.indexes, job.replaces_documents());
+        let saved = &job.contents.indexes;
+        let replaces = job.replaces_documents();
         // An alias can have the name of a saved index. FLUSHALL or an earlier attempt may have removed each name.
         for (name, _) in saved.iter(Kind::Index).filter(|_| replaces) {
             let _ = call(target, &[b"FT.ALIASDEL", name])?;
@@ -264,7 +266,8 @@ fn replaced_aliases(target: &mut Target, job: &Job) -> Result<Vec<Loss>, Error> 
         for (name, record) in job.contents.indexes.iter(kind) {
             let saved = record.words.first().filter(|_| kind == Kind::Alias);
             if resolve(target, name)?.is_some_and(|index| index != name && Some(&index) != saved) {
-                let (node, data) = (target.masters[0].address().clone(), Data::Alias(name.to_vec()));
+                let node = target.masters[0].address().clone();
+                let data = Data::Alias(name.to_vec());
                 losses.push(Loss { node, effect: Effect::Overwrite, data, keys: None });
             }
         }

@@ -53,7 +53,8 @@ fn unlink(master: &mut Master, raw: &RawKey<'_>) -> Result<(), ReadError> {
 /// Builds a collection with many small commands, which keeps the server responsive and avoids per-command size limits.
 fn send_parts(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(), ReadError> {
     unlink(master, raw)?;
-    let (mut running, mut unreplicated_bytes) = (0, 0);
+    let mut running = 0;
+    let mut unreplicated_bytes = 0;
     let (open, counted_at_ms) = (|range| file.section(range), master.now_ms() + SENDING_MS_MAX);
     let elements = rebuild::raw_parts::<_, ReadError>(raw, open, counted_at_ms, |commands, count| {
         read_replies(master, std::mem::replace(&mut running, count))?;
@@ -112,7 +113,8 @@ fn read_replies(master: &mut Master, count: usize) -> Result<(), Error> {
 
 /// Sends one RESTORE, whose payload comes straight from the file unless it must be converted.
 fn send_whole(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(), ReadError> {
-    let (mut value, mut bytes) = (file.section(raw.range.clone()), Vec::new());
+    let mut value = file.section(raw.range.clone());
+    let mut bytes = Vec::new();
     let unread = |error| Error::file("read", &file.path, error);
     value.by_ref().take(BUFFERED_BYTES_MAX).read_to_end(&mut bytes).map_err(unread)?;
     let rest = file.section(raw.range.start + bytes.len() as u64..raw.range.end);
@@ -122,9 +124,11 @@ fn send_whole(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(
         with_command(raw, &payload, |command| master.client.request(command)).map_err(Error::from)?;
         return Ok(());
     }
-    let (mut head, mut tail) = (Vec::new(), b"\r\n".to_vec());
+    let mut head = Vec::new();
+    let mut tail = b"\r\n".to_vec();
     with_command(raw, &[], |command| {
-        let (mut head, mut tail) = (Reply::new(&mut head, Resp::V2), Reply::new(&mut tail, Resp::V2));
+        let mut head = Reply::new(&mut head, Resp::V2);
+        let mut tail = Reply::new(&mut tail, Resp::V2);
         head.array(command.len());
         command[..PAYLOAD_AT].iter().for_each(|word| head.bulk(word));
         head.bulk_head(RawForm::payload_len(raw.range.end - raw.range.start, &raw.supplement) as usize);

@@ -41,7 +41,8 @@ impl Libraries {
                     libraries.kept.push(name.clone());
                     break;
                 }
-                let (node, data) = (master.address().clone(), Data::Library(name.clone()));
+                let node = master.address().clone();
+                let data = Data::Library(name.clone());
                 libraries.losses.push(Loss { node, effect: Effect::Overwrite, data, keys: None });
             }
             libraries.codes.push(code.clone());

@@ -37,7 +37,8 @@ pub(super) fn run(
     }
     target.patience.bar = progress::of_keys("restoring", job.contents.keys).with_position(checkpoint.keys);
     let done = checkpoint.done;
-    let (batch, payload) = (Batch::default(), Vec::new());
+    let batch = Batch::default();
+    let payload = Vec::new();
     let mut loader =
         Loader { target, checkpoint, batch, last: done, running: None, unreplicated_bytes: 0, payload };
     let result = job.archive.files.iter().enumerate().skip(done.0).try_for_each(|(number, file)| {

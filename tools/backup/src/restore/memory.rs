@@ -117,8 +117,8 @@ fn find_room(
             Mode::Merge => (freed_bytes(master, changes), BUFFER_BYTES / 4),
             _ => (freed_bytes(master, changes).min(all), BUFFER_BYTES),
         };
-        let (free, claimable) =
-            (limit.saturating_add(freed).saturating_sub(used), master.claimable_bytes.unwrap_or(0));
+        let free = limit.saturating_add(freed).saturating_sub(used);
+        let claimable = master.claimable_bytes.unwrap_or(0);
         // A value that is sent whole briefly coexists with the value that it overwrites.
         let whole = slots.iter().map(|slot| slot.whole_bytes).max().unwrap_or(0);
         let arriving = if keeps_keys { whole.saturating_sub(claimable) } else { 0 };
@@ -154,7 +154,8 @@ pub(super) fn check_result(target: &Target) -> Result<(), Error> {
         let limit = master.info.number("maxmemory").unwrap_or(0);
         let excess = master.info.counted_bytes().saturating_sub(limit);
         if limit > 0 && excess > limit / EXCESS_DIVISOR + BUFFER_BYTES / 2 {
-            let (node, excess) = (master.address(), table::bytes(excess));
+            let node = master.address();
+            let excess = table::bytes(excess);
             return Err(Error::Unhealthy(format!(
                 "{node} needs {excess} more than its maxmemory, so it evicts keys or rejects writes"
             )));

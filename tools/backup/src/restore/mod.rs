@@ -73,9 +73,15 @@ impl Job {
     fn id(&self) -> String {
         let mut hash =
             Sha256::new().chain_update(self.contents.sha256s.concat()).chain_update([self.mode as u8]);
-        self.selection.pattern.iter().for_each(|pattern| hash.update([b"match ", &pattern[..]].concat()));
-        self.selection.db.iter().for_each(|db| hash.update(format!("db {db}")));
-        self.map.iter().for_each(|map| hash.update(format!("from {}", map.from)));
+        if let Some(pattern) = &self.selection.pattern {
+        hash.update([b"match ", &pattern[..]].concat());
+        }
+        if let Some(db) = &self.selection.db {
+        hash.update(format!("db {db}"));
+        }
+        if let Some(map) = &self.map {
+        hash.update(format!("from {}", map.from));
+        }
         SlotSet::all()
             .without(&self.selection.slots)
             .iter()

@@ -22,7 +22,8 @@ pub(super) fn set_back(target: &Target, limits: &[Limit]) -> Result<(), Error> {
     for node in replicas.chain(target.masters.iter().map(|master| master.address().clone())) {
         let Some(limit) = limits.iter().find(|limit| limit.node == node.to_string()) else { continue };
         let mut client = Client::open(&node, target.auth())?;
-        let (info, normal) = (client.info()?, limit.bytes);
+        let info = client.info()?;
+        let normal = limit.bytes;
         let raise = overshoot_bytes(normal).min(usable_bytes(&info).saturating_sub(normal) / 2);
         if normal > 0 && info.number("maxmemory") == Some(normal + raise) {
             let percent = normal.saturating_mul(100).div_ceil(usable_bytes(&info));

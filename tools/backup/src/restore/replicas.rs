@@ -14,7 +14,8 @@ const GETACK_BYTES: u64 = 37;
 /// Waits until the replicas have all writes so far, or until one of the masters with these run IDs is gone. After `--timeout`, it only
 /// warns, because a replica can stay behind for other reasons.
 pub(super) fn wait_for_copies(target: &mut Target, run_ids: &[String]) -> Result<(), Error> {
-    let (mut ends, mut patience) = (HashMap::new(), target.patience.clone());
+    let mut ends = HashMap::new();
+    let mut patience = target.patience.clone();
     while target.has_masters(run_ids) {
         for Master { info, .. } in &target.masters {
             ends.entry(info.text("run_id").to_owned()).or_insert(info.offset().unwrap_or(0));

@@ -47,7 +47,8 @@ impl Scope {
         let has_other_db = |db| target.keys_in(db) < target.keys();
         let had_only_db_0 = archive.is_of_cluster() && contents.last_db == 0 && !target.is_cluster();
         let db = selection.db.or((had_only_db_0 && has_other_db(Some(0))).then_some(0));
-        let (slots, pattern) = (claimed.without(&doubtful), selection.pattern.clone());
+        let slots = claimed.without(&doubtful);
+        let pattern = selection.pattern.clone();
         let may_be_whole = claimed.is_all() && pattern.is_none() && !has_other_db(db);
         // Only a merge proceeds if doubtful slots have keys. A file without keys is restored for its functions.
         let is_whole = may_be_whole && (doubtful.is_empty() || !args.merge || contents.used_slots.is_empty());

@@ -134,7 +134,8 @@ impl Master {
         command: &[&[u8]],
         mut take: impl FnMut(u64, &[u8], Value),
     ) -> Result<(), Error> {
-        let (info, pattern) = (self.client.info()?, keys.pattern.as_deref().unwrap_or(b"*"));
+        let info = self.client.info()?;
+        let pattern = keys.pattern.as_deref().unwrap_or(b"*");
         let has_keys = |db: &u64| keys.db.is_none_or(|own| own == *db) && !keys.slots.is_empty();
         for db in info.databases().map(|(db, _)| db).filter(has_keys) {
             self.select(db)?;

@@ -110,10 +110,11 @@ impl<'d> Download<'d> {
         let Download { mut link, position } = self;
         let line = link.line(None)?;
         let payload = Payload::parse(&line).ok_or_else(|| link.unexpected(&line))?;
-        let (directory, node) = (link.transfers.directory, link.node.to_string());
+        let directory = link.transfers.directory;
+        let node = link.node.to_string();
         let name = directory.file_name(number);
-        let (file, path) =
-            (directory.create(&name, link.source.memory_bytes())?, directory.location.path.join(&name));
+        let file = directory.create(&name, link.source.memory_bytes())?;
+        let path = directory.location.path.join(&name);
         let mut copy =
             Copying { link, payload, file, path, hash: Context::new(&SHA256), bytes: 0, error: None };
         let (counts, during_restore) = copy.count_keys(SlotSet::of(slots.iter().copied()))?;
@@ -168,7 +169,10 @@ impl Copying<'_> {
     /// parse), and whether the snapshot contains a restore checkpoint.
     fn count_keys(&mut self, slots: SlotSet) -> Result<(Option<[u64; 2]>, bool), Error> {
         let mut has_checkpoint = false;
-        let (transfers, mut keys, mut shown_keys, mut next_offset) = (self.link.transfers, 0, 0, 0);
+        let transfers = self.link.transfers;
+        let mut keys = 0;
+        let mut shown_keys = 0;
+        let mut next_offset = 0;
         let end = records::read(self, Pass::Skipping, slots, &mut |record| {
             has_checkpoint |= matches!(record, Record::UnfinishedRestore);
             if let Record::Key(key) = record {

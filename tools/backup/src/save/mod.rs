@@ -81,7 +81,9 @@ pub(crate) fn run(args: &Backup, location: &Location) -> Result<(), Error> {
         (is_of_one_shard || args.one_by_one) && has_checkpoint(&mut deployment) == Some(true);
     patience::catch_signals()?;
     let mut saver = Saver { args, deployment, directory: Directory::claim(location)?, choice, is_cluster };
-    let (mut patience, mut attempts, watch) = (Patience::new(args.access.wait), 0, Stopwatch::start());
+    let mut patience = Patience::new(args.access.wait);
+    let mut attempts = 0;
+    let watch = Stopwatch::start();
     let (created_unix_ms, saved) = loop {
         patience::check_signal()?;
         let now_ms = patience::unix_ms();
@@ -156,7 +158,8 @@ pub(crate) fn run(args: &Backup, location: &Location) -> Result<(), Error> {
 /// Checks a cluster for an unfinished restore. Returns `None` if the checkpoint key's master is down or access is
 /// denied.
 fn has_checkpoint(deployment: &mut Deployment) -> Option<bool> {
-    let (view, slot) = (deployment.layout().ok()?.view?, Slot::of(CHECKPOINT_KEY));
+    let view = deployment.layout().ok()?.view?;
+    let slot = Slot::of(CHECKPOINT_KEY);
     let owner = view.nodes.iter().find(|node| SlotSet::of(node.slots.iter().copied()).contains(slot))?;
     let mut client = Client::open(&owner.address, &impatient(deployment.auth())).ok()?;
     Some(client.request(&[&b"EXISTS"[..], CHECKPOINT_KEY]).ok()?.integer()? > 0)

@@ -109,7 +109,8 @@ fn disagrees(address: &Address) -> Error {
 
 /// Returns the seed as the only shard. In a cluster, it has the slots of its master, and those that it imports key by key.
 pub(crate) fn of_one_node(deployment: &Deployment) -> Result<Layout, Error> {
-    let (master, mut slots) = (deployment.seed.clone(), vec![ALL_SLOTS]);
+    let master = deployment.seed.clone();
+    let mut slots = vec![ALL_SLOTS];
     if deployment.kind == Kind::Cluster {
         let view = view_of(&mut Client::open(&master, deployment.auth())?)?;
         let myself = view.myself().ok_or_else(|| Error::invalid_view(&master))?;

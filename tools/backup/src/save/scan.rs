@@ -72,7 +72,8 @@ pub(super) fn attempt(
 }
 
 fn connect(deployment: &mut Deployment, args: &Backup) -> Result<(Owners, Vec<Node>), Error> {
-    let (layout, pace) = (layout(deployment, args)?, Arc::new(Pace::new(args.rate)));
+    let layout = layout(deployment, args)?;
+    let pace = Arc::new(Pace::new(args.rate));
     let owners = if args.only_node { Owners::default() } else { Owners::check(deployment, &layout, false)? };
     let mut nodes =
         in_parallel(&layout.shards, |shard| Node::open(shard, deployment.auth(), &pace, args.access.wait))?;
@@ -117,7 +118,8 @@ fn save(
     progress: Progress<'_>,
 ) -> Result<(Listed, NewFile), Error> {
     let Source { number, node, libraries } = source;
-    let (name, mut dialect) = (directory.file_name(number), dialect_of(&node.info));
+    let name = directory.file_name(number);
+    let mut dialect = dialect_of(&node.info);
     let path = directory.location.path.join(&name);
     let libraries = Vec::from_iter(libraries.iter().map(Vec::as_slice));
     loop {
@@ -133,7 +135,8 @@ fn save(
             }
             (Err(error), None) => return Err(error),
         }
-        let (keys, has_checkpoint) = (export.keys, export.has_checkpoint);
+        let keys = export.keys;
+        let has_checkpoint = export.has_checkpoint;
         export.finish()?;
         out.file.finish().map_err(|error| Error::file("write", &path, error))?;
         // Backups with the same ID belong to one series, so it must not be empty.

@@ -60,7 +60,8 @@ impl Object {
         let settings = settings::from_environment(storage, wait_s)?.with_bucket_name(name);
         let endpoint = settings::endpoint(&settings).unwrap_or_else(|| "Amazon S3".into());
         let unusable = |error| Error::Usage(format!("invalid S3 settings: {}", cause(&error).1));
-        let (plain, with_checksums) = (settings.clone().build().map_err(unusable)?, OnceLock::new());
+        let plain = settings.clone().build().map_err(unusable)?;
+        let with_checksums = OnceLock::new();
         Ok(Object { bucket: Arc::new(Bucket { plain, settings, with_checksums, endpoint }), key })
     }
 

@@ -125,7 +125,8 @@ impl Location {
 
     /// Returns the beginning of a file.
     pub fn read(&self, bytes_max: u64) -> io::Result<Vec<u8>> {
-        let (file, mut content) = (self.open()?, Vec::new());
+        let file = self.open()?;
+        let mut content = Vec::new();
         file.section(0..file.bytes.min(bytes_max)).read_to_end(&mut content)?;
         Ok(content)
     }

@@ -67,7 +67,8 @@ impl Command {
 pub(crate) fn check_hints(console: &mut Console, docs: &Docs, path: &Path, is_verbose: bool) -> Result {
     let file = std::fs::read(path).map_err(Error::local(format!("Can't open file '{}'", path.display())))?;
     let lines = file.split(|&byte| byte == b'\n').filter(|line| !line.starts_with(b"#"));
-    let (mut cases, mut failed) = (0, 0);
+    let mut cases = 0;
+    let mut failed = 0;
     for case in lines.filter_map(words::split).filter(|case| !case.is_empty()) {
         let input = String::from_utf8_lossy(&case[0]);
         let Some(expected) = case.get(1).map(|hint| String::from_utf8_lossy(hint)) else {

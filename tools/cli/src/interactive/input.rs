@@ -64,7 +64,8 @@ pub(crate) fn ask_password(prompt: &str) -> Result<Option<Vec<u8>>> {
     if io::stdin().is_terminal() {
         return Ok(editor::read_masked(prompt).map_err(Error::local(CONTEXT))?.map(String::into_bytes));
     }
-    let (mut line, mut byte) = (Vec::new(), [0]);
+    let mut line = Vec::new();
+    let mut byte = [0];
     while nix::unistd::read(io::stdin(), &mut byte).map_err(Error::local(CONTEXT))? == 1 {
         if byte == *b"\n" {
             return Ok(Some(line));

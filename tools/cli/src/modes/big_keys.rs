@@ -147,7 +147,8 @@ impl Totals {
         }
         console.println("")?;
         for TypeTotals { name, unit, keys, total_size, .. } in &self.types {
-            let (percent, average) = (ratio(100 * keys, all_keys), ratio(*total_size, *keys));
+            let percent = ratio(100 * keys, all_keys);
+            let average = ratio(*total_size, *keys);
             console.println(format!(
                 "{keys} {name}s with {total_size} {unit} ({percent:05.2}% of keys, avg size {average:.2})"
             ))?;

@@ -47,7 +47,8 @@ pub(crate) fn run(connection: &mut Connection, console: &mut Console, options: &
     let all_keys = scan::prepare_reads(connection)?;
     let progress = |keys: u64| format!("{:6.2}% keys scanned", ratio(100 * keys, all_keys).min(100.0));
     console.println(INTRODUCTION)?;
-    let (mut stats, mut pages) = (Stats::new(options), 0_u64);
+    let mut stats = Stats::new(options);
+    let mut pages = 0_u64;
     while let Some(keys) = scan.next_page(connection)? {
         stats.measure(connection, console, &mut scan, keys)?;
         if pages.is_multiple_of(PAGES_PER_PROGRESS) && output::is_terminal() {
@@ -162,8 +163,10 @@ impl Stats {
             return vec!["No key size samples collected".into()];
         }
         let mut lines = vec!["Key size Percentile Total keys\n-------- ---------- -----------".to_owned()];
-        let (mean, mut squares) = (ratio(self.size(), self.keys), 0.0);
-        let (mut keys, mut larger_max) = (0, self.keys);
+        let mean = ratio(self.size(), self.keys);
+        let mut squares = 0.0;
+        let mut keys = 0;
+        let mut larger_max = self.keys;
         for (&size, &count) in &self.sizes {
             keys += count;
             squares += (size as f64 - mean).powi(2) * count as f64;
@@ -174,7 +177,8 @@ impl Stats {
                 larger_max /= 2;
             }
         }
-        let (mean, deviation) = (bytes(mean as u64), bytes((squares / self.keys as f64).sqrt() as u64));
+        let mean = bytes(mean as u64);
+        let deviation = bytes((squares / self.keys as f64).sqrt() as u64);
         lines.push(format!("Note: 0.01% size precision, Mean: {mean}, StdDeviation: {deviation}"));
         lines
     }
@@ -209,8 +213,9 @@ impl Stats {
                     (amount(lengths, lengths.total_size), format!("{:.2}", ratio(lengths.total_size, *keys)))
                 }
             };
-            let (percent, size, average_size) =
-                (self.percent(*keys), bytes(*total_size), bytes(total_size / keys));
+            let percent = self.percent(*keys);
+            let size = bytes(*total_size);
+            let average_size = bytes(total_size / keys);
             lines.push(format!(
                 "{name:<10} {keys:11} {percent:6.2}% {size:>8} {average_size:>8} {length:>18} {average:>11}"
             ));

@@ -62,8 +62,10 @@ impl Times {
     /// Prints milliseconds. The standard format replaces the previous result on the same line.
     fn print(&self, console: &mut Console, format: Format) -> Result {
         // Round outward, so that the average always lies between the integer minimum and maximum.
-        let (min, max) = (self.min.unwrap_or_default().as_millis(), self.max.as_micros().div_ceil(1000));
-        let (avg, count) = (self.total.as_secs_f64() * 1000.0 / self.count as f64, self.count);
+        let min = self.min.unwrap_or_default().as_millis();
+        let max = self.max.as_micros().div_ceil(1000);
+        let avg = self.total.as_secs_f64() * 1000.0 / self.count as f64;
+        let count = self.count;
         if format == Format::Standard {
             console.control("\x1b[0G\x1b[2K");
         }
@@ -80,7 +82,9 @@ impl Times {
 
 /// Measures forever in the standard format. In the other formats, prints one result and ends.
 pub(crate) fn summary(link: &mut Link, console: &mut Console, options: &Options) -> Result {
-    let (format, start, mut times) = (options.style.format, clock::now(), Times::default());
+    let format = options.style.format;
+    let start = clock::now();
+    let mut times = Times::default();
     loop {
         times.add(sample(link, console, "PING")?.1);
         if format == Format::Standard {
@@ -93,7 +97,8 @@ pub(crate) fn summary(link: &mut Link, console: &mut Console, options: &Options)
 }
 
 pub(crate) fn history(link: &mut Link, console: &mut Console, options: &Options) -> Result {
-    let (mut start, mut times) = (clock::now(), Times::default());
+    let mut start = clock::now();
+    let mut times = Times::default();
     loop {
         times.add(sample(link, console, "PING")?.1);
         times.print(console, options.style.format)?;
@@ -134,7 +139,8 @@ pub(crate) fn distribution(link: &mut Link, console: &mut Console, options: &Opt
 }
 
 fn fill_buckets(link: &mut Link, console: &mut Console, period: Duration) -> Result<[u64; BUCKETS.len()]> {
-    let (start, mut counts) = (clock::now(), [0; BUCKETS.len()]);
+    let start = clock::now();
+    let mut counts = [0; BUCKETS.len()];
     loop {
         let micros = sample(link, console, "PING")?.1.as_micros() as u64;
         counts[BUCKETS.partition_point(|&(_, limit)| limit < micros)] += 1;
@@ -148,7 +154,9 @@ fn fill_buckets(link: &mut Link, console: &mut Console, period: Duration) -> Res
 /// Repeats a short calculation, and reports how long the system has kept the process from running.
 pub(crate) fn intrinsic(console: &mut Console, duration: Duration) -> Result {
     let stop = StopRequest::install()?;
-    let (start, mut runs, mut worst_us) = (clock::now(), 0_u64, 0);
+    let start = clock::now();
+    let mut runs = 0_u64;
+    let mut worst_us = 0;
     let elapsed = loop {
         let before = clock::now();
         // This takes a few microseconds, and makes no system call.

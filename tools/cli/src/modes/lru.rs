@@ -15,7 +15,9 @@ const SKEW: f64 = 7.2;
 
 pub(crate) fn run(connection: &mut Connection, console: &mut Console, keys: u64) -> Result {
     loop {
-        let (start, mut hits, mut misses) = (clock::now(), 0, 0);
+        let start = clock::now();
+        let mut hits = 0;
+        let mut misses = 0;
         while clock::now() - start < Duration::from_secs(1) {
             for _ in 0..PIPELINE_LEN {
                 let value: String = std::iter::repeat_with(fastrand::alphabetic).take(VALUE_LEN).collect();

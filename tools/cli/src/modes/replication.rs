@@ -154,7 +154,8 @@ fn transfer(
     mut rest: Payload,
     mut write: impl FnMut(&[u8]) -> Result,
 ) -> Result<u64> {
-    let (mut total, receive) = (0, receiver("I/O Error reading RDB payload from socket"));
+    let mut total = 0;
+    let receive = receiver("I/O Error reading RDB payload from socket");
     while let Some(piece) = rest.read(connection, usize::MAX, &receive)? {
         write(&piece)?;
         total += piece.len() as u64;

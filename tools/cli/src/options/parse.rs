@@ -167,7 +167,9 @@ impl Parser {
     // Each of the following methods handles one group of options, and returns whether it recognized `option`.
 
     fn server(&mut self, option: &str) -> Result<bool> {
-        let (server, access, args) = (&mut self.options.server, &mut self.access, &mut self.args);
+        let server = &mut self.options.server;
+        let access = &mut self.access;
+        let args = &mut self.args;
         match option {
             "-h" => access.host = Some(args.text()?),
             "-p" => access.port = Some(leading_number(&args.bytes()?).ok_or(UsageError::Port)?),
@@ -292,7 +294,8 @@ impl Parser {
     }
 
     fn scan(&mut self, option: &str) -> Result<bool> {
-        let (scan, args) = (&mut self.options.scan, &mut self.args);
+        let scan = &mut self.options.scan;
+        let args = &mut self.args;
         match option {
             "--pattern" => scan.pattern = Some(args.bytes()?),
             "--quoted-pattern" => {
@@ -356,7 +359,8 @@ impl Parser {
             self.access.has_tls.get_or_insert(false);
         }
         self.access.add_environment()?;
-        let (server, access) = (&mut self.options.server, self.access);
+        let server = &mut self.options.server;
+        let access = self.access;
         (server.address, server.has_tls, server.tls) = (access.address(), access.uses_tls(), access.tls);
         (server.user, server.password) = (access.user, access.password);
         server.database = access.database.unwrap_or(0);

@@ -40,7 +40,9 @@ impl Session<'_> {
     /// Prints messages until standard input is readable. Ctrl-C ends the subscriptions with a new connection.
     pub(crate) fn print_messages_until_input(&mut self, has_input: bool) -> Result {
         let Some(interrupt) = self.interrupt.clone() else { return self.print_messages() };
-        let (ctrl_c, single_keys, stdin) = (interrupt.catch(), SingleKeys::enter(), io::stdin());
+        let ctrl_c = interrupt.catch();
+        let single_keys = SingleKeys::enter();
+        let stdin = io::stdin();
         let has_banner = self.style.format != Format::Raw && output::is_terminal();
         loop {
             self.print_arrived()?;

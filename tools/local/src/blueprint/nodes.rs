@@ -28,7 +28,9 @@ const SENTINEL_PORT_OFFSET: u16 = 20_000;
 impl Blueprint<'_> {
     /// Returns the nodes, if their ports are free. The first servers are the masters.
     pub fn nodes(&self, reserved: &mut ReservedPorts) -> Result<Vec<NewNode>, Error> {
-        let (count, role, step) = (self.counts.servers, self.options.shape.role(), self.step());
+        let count = self.counts.servers;
+        let role = self.options.shape.role();
+        let step = self.step();
         let mut taken = Vec::new();
         let mut further = Vec::new();
         for (name, first) in self.further_ports() {

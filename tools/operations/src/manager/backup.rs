@@ -19,7 +19,8 @@ use survey::Error;
 const SILENCE_MAX: Duration = Duration::from_secs(120);
 
 pub(super) fn run(session: &Session) -> Outcome {
-    let (console, folder) = (session.console, Path::new(OsStr::from_bytes(&session.args[1])));
+    let console = session.console;
+    let folder = Path::new(OsStr::from_bytes(&session.args[1]));
     let cluster = &mut session.load(&session.address(0)?)?;
     let problems = check::count_problems(session, cluster, true)?;
     save(session, cluster, folder, problems).map_err(|failure| {
@@ -74,7 +75,8 @@ fn write_file(path: &Path, write: impl FnOnce(&mut dyn Write) -> Outcome) -> Out
 /// Gets a snapshot with SYNC. The connection cannot be used afterwards.
 fn download(member: &mut Member, file: &mut dyn Write, path: &Path) -> Outcome {
     member.client.set_timeout(Some(SILENCE_MAX))?;
-    let (connection, address) = (member.client.connection(), &member.node.address);
+    let connection = member.client.connection();
+    let address = &member.node.address;
     // Without this, the node buffers its writes for this connection. Old nodes refuse it.
     connection.call(&["REPLCONF", "rdb-only", "1"]).map_err(|error| error.at(address))?;
     connection.queue(&["SYNC"]);

@@ -7,7 +7,9 @@ use client::{ClientError, Value, printable};
 const NODE_TIMEOUT_MIN_MS: u64 = 100;
 
 pub(super) fn run(session: &Session) -> Outcome {
-    let (console, options, command) = (session.console, &session.options, &session.args[1..]);
+    let console = session.console;
+    let options = &session.options;
+    let command = &session.args[1..];
     let mut cluster = session.load(&session.address(0)?)?;
     console.write_styled(Style::Step, ">>> Calling");
     console.write_data(&[b" ", &command.join(&b' ')[..], b"\n"].concat());
@@ -44,7 +46,9 @@ fn write_raw(out: &mut Vec<u8>, reply: &Value) {
 }
 
 pub(super) fn set_timeout(session: &Session) -> Outcome {
-    let (console, seed, timeout) = (session.console, session.address(0)?, session.arg(1));
+    let console = session.console;
+    let seed = session.address(0)?;
+    let timeout = session.arg(1);
     if !timeout.parse::<u64>().is_ok_and(|ms| ms >= NODE_TIMEOUT_MIN_MS) {
         return Err(Failure::usage(format!(
             "The node timeout must be a number of milliseconds, and at least {NODE_TIMEOUT_MIN_MS}."
@@ -54,7 +58,8 @@ pub(super) fn set_timeout(session: &Session) -> Outcome {
     console.step("Reconfiguring node timeout in every cluster node...");
     let mut errors = 0;
     for member in &mut cluster.members {
-        let (client, address) = (&mut member.client, At(&member.node.address));
+        let client = &mut member.client;
+        let address = At(&member.node.address);
         let set = client.call(&["CONFIG", "SET", "cluster-node-timeout", &timeout]);
         match set.and_then(|_| client.call(&["CONFIG", "REWRITE"])) {
             Ok(_) => console.warn(format_args!("*** New timeout set for {address}")),

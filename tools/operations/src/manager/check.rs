@@ -27,7 +27,8 @@ pub(super) fn print_masters(console: Console, cluster: &mut Cluster) -> Outcome 
         let keys = keys::total(&mut cluster.members[master])?;
         total = total.saturating_add(keys);
         let node = cluster.node(master);
-        let (slots, replicas) = (node.slot_count(), cluster.replicas_of(&node.id).len());
+        let slots = node.slot_count();
+        let replicas = cluster.replicas_of(&node.id).len();
         print_line!(
             "{} ({:.8}...) -> {keys} keys | {slots} slots | {replicas} slaves.",
             At(&node.address),

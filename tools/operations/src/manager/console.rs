@@ -164,7 +164,9 @@ pub(super) fn flags_text(node: &Node) -> String {
 /// Describes a node in two or three lines.
 pub(super) fn describe(node: &Node, replicas: usize, indent: &str) -> String {
     let role = if node.is_master() { 'M' } else { 'S' };
-    let (slots, count, flags) = (ranges_text(&node.slots), node.slot_count(), flags_text(node));
+    let slots = ranges_text(&node.slots);
+    let count = node.slot_count();
+    let flags = flags_text(node);
     let head = format!(
         "{indent}{role}: {} {}\n{indent}   slots:{slots} ({count} slots) {flags}",
         node.id,

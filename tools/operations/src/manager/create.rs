@@ -45,7 +45,8 @@ fn connect(session: &Session) -> Result<Cluster, Failure> {
 }
 
 fn make_plan(session: &Session, cluster: &Cluster) -> Result<Plan, Failure> {
-    let (console, replicas) = (session.console, usize::from(session.options.replicas));
+    let console = session.console;
+    let replicas = usize::from(session.options.replicas);
     let addresses: Vec<Address> = cluster.nodes().map(|node| node.address.clone()).collect();
     let Ok(mut plan) = plan::draft_like_redis_cli(&addresses, replicas) else {
         return Err(console.fail(format_args!(

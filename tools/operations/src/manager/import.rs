@@ -10,7 +10,8 @@ use std::collections::HashMap;
 use survey::prompt;
 
 pub(super) fn run(session: &Session) -> Outcome {
-    let (console, seed) = (session.console, session.seed()?);
+    let console = session.console;
+    let seed = session.seed()?;
     let from = session.options.from.as_ref();
     let from = from.ok_or_else(|| {
         Failure::usage("[ERR] Option '--cluster-from' is required for subcommand 'import'.")
@@ -69,7 +70,9 @@ fn call<A: AsRef<[u8]>>(session: &Session, source: &mut Client, command: &[A]) -
 }
 
 fn migrate_all(session: &Session, source: &mut Client, cluster: &mut Cluster) -> Outcome {
-    let (console, options, owners) = (session.console, &session.options, cluster.claims());
+    let console = session.console;
+    let options = &session.options;
+    let owners = cluster.claims();
     let mut commands = HashMap::new();
     for master in cluster.masters() {
         let login = keys::login_for(&mut cluster.members[master], &session.auth);

@@ -94,7 +94,8 @@ fn copy_functions(console: Console, from: &mut Member, to: &mut Member, approval
 
 /// Removes a node without slots, even one that does not answer.
 pub(super) fn delete(session: &Session) -> Outcome {
-    let (console, interrupt) = (session.console, &Interrupt::default());
+    let console = session.console;
+    let interrupt = &Interrupt::default();
     let (seed, given) = (session.address(0)?, session.arg(1));
     console.step(format_args!("Removing node {given} from cluster {}", At(&seed)));
     let cluster = &mut session.load(&seed)?;

@@ -161,7 +161,8 @@ pub(super) fn rebalance(session: &Session) -> Outcome {
     if !total_weight.is_normal() {
         return Err(console.fail("*** The total weight of the masters must be a positive number"));
     }
-    let (slots, percent) = (cluster.slots_of(&masters), options.threshold_percent);
+    let slots = cluster.slots_of(&masters);
+    let percent = options.threshold_percent;
     if percent <= 0.0 || !transfers::exceeds_threshold(&slots, &weights, percent) {
         console.warn(format_args!(
             "*** No rebalancing needed! All nodes are within the {percent:.2}% threshold."

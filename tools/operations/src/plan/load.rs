@@ -198,7 +198,8 @@ impl<'a> Planner<'a> {
 
     /// Returns a large slot or a run of small ones, whose move brings the two masters nearer to their goals.
     fn choose(&self, source: usize, surplus: f64, deficit: f64) -> Vec<u16> {
-        let (amount, spare) = (surplus.min(deficit), self.spare(source));
+        let amount = surplus.min(deficit);
+        let spare = self.spare(source);
         if amount <= 0.0 || spare == 0 {
             return Vec::new();
         }
@@ -220,7 +221,9 @@ impl<'a> Planner<'a> {
 
     /// Returns the fewest consecutive slots that have at least this load.
     fn shortest_run<'s>(&self, slots: &'s [u16], amount: f64) -> &'s [u16] {
-        let (mut best, mut first, mut load) = (if amount > 0.0 { slots } else { &[] }, 0, 0.0);
+        let mut best = if amount > 0.0 { slots } else { &[] };
+        let mut first = 0;
+        let mut load = 0.0;
         for last in 0..slots.len() {
             load += self.load(slots[last]);
             while first < last && load - self.load(slots[first]) >= amount {

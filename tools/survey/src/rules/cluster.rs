@@ -56,7 +56,8 @@ fn uncovered_slots(view: &View) -> Vec<SlotRange> {
 pub(super) fn summary(layout: &Layout, targets: &Targets, has_lost_shard: bool) -> Vec<Problem> {
     let (shown, view) = (&layout.view, &layout.view.view);
     let samples = || layout.members().filter_map(|member| Some((member, member.sample(targets)?)));
-    let (uncovered, is_all_down) = (uncovered_slots(view), is_down_for_most(layout, targets));
+    let uncovered = uncovered_slots(view);
+    let is_all_down = is_down_for_most(layout, targets);
     let [mut down, mut joining, mut suspects, mut disagreeing, mut movers] = [const { Vec::new() }; 5];
     let mut open_slots = BTreeSet::new();
     for (member, sample) in samples() {

@@ -70,7 +70,8 @@ impl<'a> Answers<'a> {
 
 impl Findings {
     pub fn of(layout: &Layout, targets: &Targets) -> Findings {
-        let (mut findings, view) = (Findings::default(), &layout.view.view);
+        let mut findings = Findings::default();
+        let view = &layout.view.view;
         let shards: Vec<Answers<'_>> =
             layout.shards.iter().map(|shard| Answers::of(shard, targets)).collect();
         if view.nodes.is_empty() {
@@ -137,7 +138,8 @@ impl Findings {
             // A linked replica can follow another replica, and a connected one can be a tool.
             let linked = answers.replicas.iter().filter(|replica| replica.is_linked()).count() as u64;
             let replicas = linked.min(master.info.number("connected_slaves").unwrap_or(0));
-            let (address, members) = (&master.address, master.in_sync.set.len() as u64);
+            let address = &master.address;
+            let members = master.in_sync.set.len() as u64;
             if members < replicas {
                 self.outsiders.push(format!(
                     "master {address} has {members} of {} in its in-sync set",

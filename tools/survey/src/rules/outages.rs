@@ -120,7 +120,8 @@ fn describe(role: &str, [one, several]: [&str; 2], nodes: &[&Node]) -> String {
 
 /// Returns a problem for each lost shard, or one for all if the masters that are left cannot elect a replica.
 fn lost_shards(overview: &Overview, layout: &Layout, targets: &Targets) -> Vec<Problem> {
-    let (kind, shards) = (overview.kind, overview.shards.iter().zip(&layout.shards));
+    let kind = overview.kind;
+    let shards = overview.shards.iter().zip(&layout.shards);
     let lost: Vec<_> = shards.filter(|(shard, _)| is_lost(shard, kind)).collect();
     let masters = overview.shards.iter().filter(|shard| !shard.slots.is_empty()).count();
     let lacks_majority = kind == Kind::Cluster && 2 * lost.len() >= masters;

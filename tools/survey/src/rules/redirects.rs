@@ -27,7 +27,9 @@ fn find(shown: &ClusterView, witnesses: &[Witness<'_>]) -> Vec<Problem> {
             given.entry(&master.id).or_default().entry(own.redirect_to(master)).or_default().push(witness);
         }
     }
-    let (mut nameless, mut misleading, mut example) = (Vec::new(), Vec::new(), None);
+    let mut nameless = Vec::new();
+    let mut misleading = Vec::new();
+    let mut example = None;
     for master in shown.view.members().filter(|node| !node.slots.is_empty() && !node.is_suspected()) {
         let Some(mut addresses) = given.remove(master.id.as_str()) else { continue };
         let count = addresses.len();

@@ -58,7 +58,8 @@ impl Refusals {
 }
 
 fn judge(need: &Need, obstacle: &Obstacle, group: &SentinelGroup) -> (Weight, String) {
-    let (name, command) = (need.name, need.command());
+    let name = need.name;
+    let command = need.command();
     let (weight, failover) = if need.is_for_handover {
         (Weight::Handover, "a coordinated failover")
     } else {

@@ -23,7 +23,8 @@ pub struct Findings {
 
 impl Findings {
     pub fn of(group: &SentinelGroup) -> Findings {
-        let (mut findings, in_sync) = (Findings::of_failover(group), in_sync::Findings::of_sentinels(group));
+        let mut findings = Findings::of_failover(group);
+        let in_sync = in_sync::Findings::of_sentinels(group);
         findings.problems.extend(in_sync.problems());
         findings.problems.extend(Refusals::of(group).problems);
         findings.notes.extend(in_sync.warnings.into_iter().chain(in_sync.notes));
@@ -81,13 +82,15 @@ impl Findings {
     /// Compares what the Sentinels know about a master. `first` is the view of the first one.
     fn check_views(&mut self, first: &View, group: &SentinelGroup) {
         let name = first.name();
-        let (seed, master) = (&group.seed, first.master_address());
+        let seed = &group.seed;
+        let master = first.master_address();
         for (address, answer) in group.answers() {
             let Some(view) = answer.view(name) else {
                 self.problem(format!("{name}: Sentinel {address} does not monitor this master"));
                 continue;
             };
-            let (other_master, other_quorum) = (view.master_address(), view.quorum());
+            let other_master = view.master_address();
+            let other_quorum = view.quorum();
             if other_master != master {
                 self.problem(format!(
                     "{name}: the master is {master} for Sentinel {seed}, but {other_master} for {address}"
@@ -114,7 +117,9 @@ impl Findings {
     }
 
     fn check_number_of_sentinels(&mut self, view: &View) {
-        let (name, count, quorum) = (view.name(), view.sentinel_count(), view.quorum());
+        let name = view.name();
+        let count = view.sentinel_count();
+        let quorum = view.quorum();
         if count < SENTINELS_MIN {
             self.problem(format!(
                 "{name}: the number of Sentinels is {count}. At least {SENTINELS_MIN} are required so that a \
@@ -151,7 +156,8 @@ impl Findings {
     }
 
     fn check_master(&mut self, view: &View, group: &SentinelGroup) {
-        let (name, address) = (view.name(), view.master_address());
+        let name = view.name();
+        let address = view.master_address();
         if has_flag(&view.master, "failover_in_progress") {
             self.problem(format!("{name}: a failover is in progress"));
         }
@@ -181,7 +187,8 @@ impl Findings {
     }
 
     fn check_replicas(&mut self, view: &View, group: &SentinelGroup) {
-        let (name, master) = (view.name(), view.master_address());
+        let name = view.name();
+        let master = view.master_address();
         if view.replicas.is_empty() {
             self.problem(format!("{name}: the master has no replica"));
         } else if view.replicas.iter().all(|replica| replica.number("slave-priority") == Some(0)) {

@@ -18,7 +18,8 @@ pub struct Gap<'a> {
 /// Returns the settings in which `node` differs from most of the reference nodes in `models`.
 pub fn gaps<'a>(node: &'a Setup, models: &Nodes<'a>) -> Vec<Gap<'a>> {
     let gap = |(topic, name): (Topic, &'a [u8])| {
-        let (own, wanted) = (node.get(topic, name), differences::variants(models, topic, name).first()?.0?);
+        let own = node.get(topic, name);
+        let wanted = differences::variants(models, topic, name).first()?.0?;
         let can_be_set = match topic {
             Topic::Role | Topic::User => node.topics.contains_key(&topic),
             Topic::Directive => own.is_some() && !IMMUTABLE.contains(&name),

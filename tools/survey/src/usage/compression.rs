@@ -110,7 +110,8 @@ fn read(
     take: &mut dyn FnMut(usize, &[u8]),
 ) -> Result<(), ClientError> {
     // Read one extra byte to detect strings that are too long.
-    let (connection, last) = (client.connection(), LENGTHS.end().to_string());
+    let connection = client.connection();
+    let last = LENGTHS.end().to_string();
     keys.iter().for_each(|(_, key)| connection.queue(&[&b"GETRANGE"[..], &key.name, b"0", last.as_bytes()]));
     connection.flush()?;
     for (number, _) in keys {

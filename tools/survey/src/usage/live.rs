@@ -58,8 +58,11 @@ pub fn measure(
     let (nodes, mut errors) = choose_nodes(overview);
     let rate = rate_for(&nodes, options.samples);
     let mut waiting = nodes.iter().filter_map(|node| node.target.as_ref());
-    let (mut tally, mut readers, mut done_keys) = (Tally::new(&options.separators), Vec::new(), 0);
-    let (mut balance, mut certain_bytes) = (Balance::default(), Some(0));
+    let mut tally = Tally::new(&options.separators);
+    let mut readers = Vec::new();
+    let mut done_keys = 0;
+    let mut balance = Balance::default();
+    let mut certain_bytes = Some(0);
     let mut finished = Vec::new();
     tally.strings = options.reads_strings.then(Default::default);
     loop {
@@ -124,7 +127,8 @@ pub fn measure(
 /// Chooses one node per shard: the master, or else a replica with data. Also returns an error message for each shard
 /// that has neither.
 fn choose_nodes(overview: &Overview) -> (Vec<&Node>, Vec<String>) {
-    let (mut nodes, mut errors) = (Vec::new(), Vec::new());
+    let mut nodes = Vec::new();
+    let mut errors = Vec::new();
     for shard in &overview.shards {
         let has_data = |node: &&Node| match node.state {
             State::Up => true,

@@ -74,8 +74,8 @@ impl Reader {
             client.call(&["READONLY"])?;
         }
         let databases = info.databases().filter(|(db, _)| database.is_none_or(|only| only == *db));
-        let (databases, source) =
-            (Vec::from_iter(databases).into_iter(), client::printable(address.to_string()));
+        let databases = Vec::from_iter(databases).into_iter();
+        let source = client::printable(address.to_string());
         Ok(Reader { client, source, info, certain_bytes: Some(0), rate, method, databases, pass: None })
     }
 
@@ -124,7 +124,9 @@ impl Reader {
                 (method, _) => (method, keys / one_in, None),
             };
             self.certain_bytes = self.certain_bytes.zip(certain_bytes).map(|(old, new)| old.max(new));
-            let (cursor, names, outliers) = ("0".to_owned(), Vec::new(), BTreeSet::new());
+            let cursor = "0".to_owned();
+            let names = Vec::new();
+            let outliers = BTreeSet::new();
             return Ok(Some(Pass { database, method, one_in, cursor, wanted, names, outliers }));
         }
         Ok(None)
@@ -133,7 +135,9 @@ impl Reader {
     /// Reads a round's replies. Returns the number of keys that they represent.
     pub(super) fn receive(&mut self, tally: &mut Tally) -> Result<u64, ClientError> {
         let Reader { client, source, info, pass: Some(pass), .. } = self else { return Ok(0) };
-        let (database, source, weight) = (pass.database, source.as_str(), pass.one_in as f64);
+        let database = pass.database;
+        let source = source.as_str();
+        let weight = pass.one_in as f64;
         let blank = Key { name: b"", type_name: "", bytes: 0, has_expiry: false, database, source, weight };
         let covered = pass.names.len() as u64 * pass.one_in;
         pass.receive_details(client, info.number("used_memory").unwrap_or(u64::MAX), &blank, tally)?;
@@ -170,7 +174,8 @@ impl Pass {
                 continue;
             };
             tally.hits += 2;
-            let (bytes, type_name) = (bytes as u64, type_name.text());
+            let bytes = bytes as u64;
+            let type_name = type_name.text();
             // Do not extrapolate from a huge key that was sampled by chance.
             let is_outlier = bytes.saturating_mul(self.one_in) > used_bytes / 4;
             if type_name != "none" && (!is_outlier || self.outliers.insert(name.clone())) {
@@ -217,8 +222,11 @@ fn add_usage(item: &Value, blank: &Key<'_>, tally: &mut Tally) {
         tally.hidden_keys += blank.weight;
         return;
     };
-    let (name, type_name) = (name.bytes().unwrap_or_default(), &type_name.text());
-    let (bytes, has_expiry, weight) = (*bytes as u64, *expiry >= 0, *weight as f64);
+    let name = name.bytes().unwrap_or_default();
+    let type_name = &type_name.text();
+    let bytes = *bytes as u64;
+    let has_expiry = *expiry >= 0;
+    let weight = *weight as f64;
     tally.add(&Key { name, type_name, bytes, has_expiry, weight, ..*blank });
 }
 

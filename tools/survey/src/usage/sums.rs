@@ -29,7 +29,8 @@ pub(super) struct Sums {
 
 impl Sums {
     pub(super) fn of(key: &Key<'_>) -> Sums {
-        let (keys, bytes) = (key.weight, key.weight * key.bytes as f64);
+        let keys = key.weight;
+        let bytes = key.weight * key.bytes as f64;
         // This is an upper bound, whether or not a key can be drawn twice.
         let variance = if keys > 1.0 { bytes * bytes } else { 0.0 };
         let (bytes_without_expiry, keys_without_expiry) =

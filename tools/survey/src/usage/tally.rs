@@ -40,7 +40,8 @@ impl Tally {
                 self.type_names.push(key.type_name.to_owned());
                 self.type_names.len() - 1
             });
-        let (name, sums) = (&key.name[..key.name.len().min(NAME_BYTES_MAX)], Sums::of(key));
+        let name = &key.name[..key.name.len().min(NAME_BYTES_MAX)];
+        let sums = Sums::of(key);
         self.tree.add(segments(name, &self.separators), type_number as u64, &sums);
         self.by_database.add(key.database, &sums);
         self.measured_keys += 1;

@@ -79,8 +79,8 @@ pub(super) fn table(overview: &Overview, medium: Medium) -> Table {
             table.remove_column(title);
         }
     }
-    let (has_sync, urgent) =
-        (overview.servers().any(|node| node.in_sync.is_some()), urgent_columns(overview));
+    let has_sync = overview.servers().any(|node| node.in_sync.is_some());
+    let urgent = urgent_columns(overview);
     for column in &mut table.columns {
         if urgent.contains(&column.title) {
             *column = column.optional(1);

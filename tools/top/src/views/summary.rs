@@ -25,7 +25,8 @@ pub(crate) fn deployment(overview: &Overview) -> String {
 }
 
 fn size(overview: &Overview) -> String {
-    let (shards, servers) = (overview.shards.len(), overview.servers().count());
+    let shards = overview.shards.len();
+    let servers = overview.servers().count();
     let nodes = plural(servers, "node");
     match overview.kind {
         Kind::Unknown => "no answer yet".to_owned(),

@@ -53,7 +53,9 @@ pub(super) fn flushslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     args.finish()?;
     let selected = cx.keys.db();
     cx.keys.unlock();
-    cx.server.migrations.iter().for_each(|migrations| migrations.note_flush(Some(slot)));
+    if let Some(migrations) = &cx.server.migrations {
+    migrations.note_flush(Some(slot));
+    }
     for db in cx.server.data.keyspace().dbs().iter().filter(|db| db.key_count(slot) > 0) {
         let keys: Vec<Box<[u8]>> = db.lock(slot).iter().map(|entry| entry.key().into()).collect();
         cx.keys.select(db.index());

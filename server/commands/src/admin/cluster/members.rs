@@ -9,7 +9,8 @@ use protocol::number::parse_i64;
 pub(super) fn meet(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let cluster = require_cluster(cx)?;
     at_most(cx, args, 3)?;
-    let (ip, port) = (String::from_utf8_lossy(args.bytes()?).into_owned(), args.bytes()?);
+    let ip = String::from_utf8_lossy(args.bytes()?).into_owned();
+    let port = args.bytes()?;
     let port = parse_i64(port).ok_or_else(|| {
         ReplyError::new(format!("ERR Invalid base port specified: {}", String::from_utf8_lossy(port)))
     })?;
@@ -32,7 +33,8 @@ pub(super) fn replicate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         step(cx, cluster, |machine, bus| machine.replicate_no_one(bus));
         return reply_ok(cx, Ok(()));
     }
-    let (id, empty) = (args.bytes()?, cx.server.data.keyspace().is_empty());
+    let id = args.bytes()?;
+    let empty = cx.server.data.keyspace().is_empty();
     let result = step(cx, cluster, |machine, bus| machine.replicate(bus, id, empty));
     if result.is_ok() {
         cx.server.replication.accept_master();
@@ -41,7 +43,8 @@ pub(super) fn replicate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 pub(super) fn forget(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (cluster, id) = (settled_for_change(cx)?, args.bytes()?);
+    let cluster = settled_for_change(cx)?;
+    let id = args.bytes()?;
     if let Some(id) = NodeId::parse(id) {
         cluster.forget_identity(&id);
     }
@@ -105,7 +108,7 @@ pub(super) fn failover(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 /// named replica acts on it. It has no effect when replayed from the AOF.
 fn follow_failover(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let named = (args.flag("FORCE") && args.flag("REPLICAID")).then(|| args.next_opt()).flatten();
-    if let (true, Ok(cluster)) = (cx.session.is(SessionFlags::MASTER), require_cluster(cx))
+    if cx.session.is(SessionFlags::MASTER) && let Ok(cluster) = require_cluster(cx)
         && named.and_then(NodeId::parse) == Some(cluster.view(|machine| machine.my_id()))
     {
         // An error is harmless: the replication stream is still valid, and a normal failover will follow.

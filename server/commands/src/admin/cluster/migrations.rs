@@ -24,7 +24,9 @@ fn error(text: impl std::fmt::Display) -> ReplyError {
 /// formatted as text.
 fn take_ranges(cx: &Cx<'_>, words: &mut &[&[u8]]) -> Result<(SlotSet, String), ReplyError> {
     let routing = require_cluster(cx)?.routing();
-    let (mut slots, mut ranges, mut owner) = (SlotSet::default(), Vec::<(Slot, Slot)>::new(), None);
+    let mut slots = SlotSet::default();
+    let mut ranges = Vec::<(Slot, Slot)>::new();
+    let mut owner = None;
     while let [first, rest @ ..] = *words
         && parse_i64(first).is_some()
     {
@@ -66,10 +68,13 @@ fn take_word(words: &mut &[&[u8]], word: &str) -> bool {
 }
 
 pub(super) fn migrateslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (cluster, migrations) = (settled_for_change(cx)?, migrations(cx)?);
+    let cluster = settled_for_change(cx)?;
+    let migrations = migrations(cx)?;
     cluster.view(|machine| machine.check_migrations()).map_err(refused)?;
-    let (all, routing): (Vec<&[u8]>, _) = (args.rest().collect(), cluster.routing());
-    let (mut words, mut exports) = (&all[..], Vec::<((SlotSet, String), NodeId)>::new());
+    let all: Vec<&[u8]> = args.rest().collect();
+    let routing = cluster.routing();
+    let mut words = &all[..];
+    let mut exports = Vec::<((SlotSet, String), NodeId)>::new();
     while !words.is_empty() {
         if !take_word(&mut words, "SLOTSRANGE") {
             return Err(ReplyError::SYNTAX);
@@ -102,7 +107,8 @@ pub(super) fn getslotmigrations(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerRes
     let jobs = migrations(cx)?.jobs();
     cx.reply.array(jobs.len());
     for job in jobs {
-        let (status, operation) = (job.status(), job.operation().into_str().to_uppercase());
+        let status = job.status();
+        let operation = job.operation().into_str().to_uppercase();
         cx.reply.map(12);
         reply_texts(
             cx,
@@ -143,7 +149,8 @@ fn reply_numbers<const N: usize>(cx: &mut Cx<'_>, fields: [(&str, i64); N]) {
 }
 
 pub(super) fn cancelslotmigrations(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    let (cluster, migrations) = (settled_for_change(cx)?, migrations(cx)?);
+    let cluster = settled_for_change(cx)?;
+    let migrations = migrations(cx)?;
     let mut exports = migrations.running();
     exports.retain(|job| job.operation() == Operation::Export);
     if exports.is_empty() {
@@ -158,8 +165,9 @@ pub(super) fn cancelslotmigrations(cx: &mut Cx<'_>, _: &mut Args<'_>) -> Handler
 /// Handles CLUSTER SYNCSLOTS from another master. ESTABLISH hands the connection over to an import job. EXPORT asks
 /// this node to start exporting slots.
 pub(in crate::admin) fn syncslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (cluster, migrations, subcommand) =
-        (require_cluster(cx)?, migrations(cx)?, args.bytes()?.to_ascii_uppercase());
+    let cluster = require_cluster(cx)?;
+    let migrations = migrations(cx)?;
+    let subcommand = args.bytes()?.to_ascii_uppercase();
     let peer_word = match &subcommand[..] {
         b"ESTABLISH" if cx.may_wait() => "SOURCE",
         b"EXPORT" => "TARGET",
@@ -176,7 +184,10 @@ pub(in crate::admin) fn syncslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Handl
     };
     cluster.view(|machine| machine.check_migrations()).map_err(refused)?;
     let all: Vec<&[u8]> = args.rest().collect();
-    let (mut words, mut name, mut peer, mut slots) = (&all[..], None, None, None);
+    let mut words = &all[..];
+    let mut name = None;
+    let mut peer = None;
+    let mut slots = None;
     while !words.is_empty() {
         if name.is_none() && take_word(&mut words, "NAME") {
             name = Some(
@@ -233,7 +244,8 @@ pub(super) fn migration(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn import(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (cluster, migrations) = (require_cluster(cx)?, migrations(cx)?);
+    let cluster = require_cluster(cx)?;
+    let migrations = migrations(cx)?;
     let slots: SlotSet = super::slots::parse_distinct_ranges(cx, args)?;
     let routing = cluster.routing();
     if !routing.myself().is_master {

@@ -58,7 +58,8 @@ impl Cursor {
 
 /// Splits the arguments into the SLOT value and the options shared with SCAN.
 fn split_options(args: &mut Args<'_>) -> Result<(Option<Slot>, ArgVec), ReplyError> {
-    let (mut only, mut others) = (None, ArgVec::default());
+    let mut only = None;
+    let mut others = ArgVec::default();
     while !args.is_empty() {
         if args.left() < 2 {
             others.push(args.bytes()?);

@@ -84,7 +84,8 @@ impl Order {
             ReplyError::fixed("ERR Limit has to lie in between 1 and 16384 (maximum number of slots).");
         let metric = shown.iter().find(|metric| args.flag(metric.name()));
         let metric = *metric.ok_or(ReplyError::fixed("ERR Unrecognized sort metric for ORDERBY."))?;
-        let (mut limit, mut is_descending) = (None, None);
+        let mut limit = None;
+        let mut is_descending = None;
         while !args.is_empty() {
             let is_repeated = if args.left() > 1 && args.flag("LIMIT") {
                 let count = args.i64().ok().filter(|count| (1..=SLOT_COUNT as i64).contains(count));

@@ -41,31 +41,36 @@ pub(super) fn parse_distinct_ranges(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<
 }
 
 pub(super) fn addslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (cluster, slots) = (settled_for_change(cx)?, parse_slots(args)?);
+    let cluster = settled_for_change(cx)?;
+    let slots = parse_slots(args)?;
     let result = step(cx, cluster, |machine, bus| machine.add_slots(bus, &slots));
     reply_ok(cx, result)
 }
 
 pub(super) fn addslotsrange(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (cluster, slots) = (settled_for_change(cx)?, parse_slot_ranges(cx, args)?);
+    let cluster = settled_for_change(cx)?;
+    let slots = parse_slot_ranges(cx, args)?;
     let result = step(cx, cluster, |machine, bus| machine.add_slots(bus, &slots));
     reply_ok(cx, result)
 }
 
 pub(super) fn delslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (cluster, slots) = (settled_for_change(cx)?, parse_slots(args)?);
+    let cluster = settled_for_change(cx)?;
+    let slots = parse_slots(args)?;
     let result = step(cx, cluster, |machine, bus| machine.del_slots(bus, &slots));
     reply_ok(cx, result)
 }
 
 pub(super) fn delslotsrange(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (cluster, slots) = (settled_for_change(cx)?, parse_slot_ranges(cx, args)?);
+    let cluster = settled_for_change(cx)?;
+    let slots = parse_slot_ranges(cx, args)?;
     let result = step(cx, cluster, |machine, bus| machine.del_slots(bus, &slots));
     reply_ok(cx, result)
 }
 
 pub(super) fn flushslots(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    let (cluster, empty) = (settled_for_change(cx)?, cx.server.data.keyspace().is_empty());
+    let cluster = settled_for_change(cx)?;
+    let empty = cx.server.data.keyspace().is_empty();
     let result = step(cx, cluster, |machine, bus| machine.flush_slots(bus, empty));
     reply_ok(cx, result)
 }
@@ -161,8 +166,9 @@ fn wait_for_confirmation(cx: &mut Cx<'_>, replicas: usize, timeout_ms: i64) -> H
 /// Handles CLUSTER SETSLOT from the master. It is ignored outside cluster mode, and during AOF replay, because
 /// nodes.conf is newer than the AOF.
 fn follow_setslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    if let (true, Ok(cluster), Ok(SetSlot { slot, change, .. })) =
-        (cx.session.is(SessionFlags::MASTER), require_cluster(cx), SetSlot::parse(args, cx.now_ms))
+    if cx.session.is(SessionFlags::MASTER)
+    && let Ok(cluster) = require_cluster(cx)
+    && let Ok(SetSlot { slot, change, .. }) = SetSlot::parse(args, cx.now_ms)
     {
         // Leave the decisions to the `cluster` thread, because one of them may close this connection.
         cluster.change_for(cx.session, |machine, bus| machine.follow_slot_change(bus, slot, change));

@@ -157,7 +157,8 @@ pub(super) fn links(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 }
 
 pub(super) fn replicas(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (id, client) = (args.bytes()?, client_kind(cx.session));
+    let id = args.bytes()?;
+    let client = client_kind(cx.session);
     let lines = require_cluster(cx)?.view(|machine| machine.replica_lines(id, client));
     let lines = lines.map_err(refused)?;
     cx.reply.array(lines.len());

@@ -90,7 +90,8 @@ fn perform(
     new: &Settings,
     moves: bool,
 ) -> Result<(), Failure> {
-    let (server, proof) = (cx.server, cx.proof());
+    let server = cx.server;
+    let proof = cx.proof();
     match reaction {
         Reaction::ReloadTls => server.tls.configure(&new.tls).map_err(|error| {
             failure(error.directive(), "Unable to update TLS configuration. Check server logs.")

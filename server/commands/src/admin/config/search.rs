@@ -20,7 +20,8 @@ fn set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn get(cx: &mut Cx<'_>, args: &mut Args<'_>, explains: bool) -> HandlerResult {
-    let (pattern, is_resp3) = (args.bytes()?, cx.reply.resp == Resp::V3);
+    let pattern = args.bytes()?;
+    let is_resp3 = cx.reply.resp == Resp::V3;
     let found = Vec::from_iter(
         SEARCH_OPTIONS.iter().filter(|(name, _)| glob::matches_any_case(pattern, name.as_bytes())),
     );

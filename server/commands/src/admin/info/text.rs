@@ -28,7 +28,8 @@ impl Text {
     /// Writes a line for each module, as stock does.
     pub(super) fn modules(&mut self) {
         for module in protocol::Module::ALL {
-            let (name, version) = (module.name(), module.version());
+            let name = module.name();
+            let version = module.version();
             let _ = write!(
                 self.text,
                 "module:name={name},ver={version},api=1,filters=0,usedby=[],using=[],options=[]\r\n"

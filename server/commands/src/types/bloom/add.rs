@@ -77,7 +77,8 @@ fn reserve(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if args.left() > 6 {
         return Err(ReplyError::arity("bf.reserve"));
     }
-    let (key, options) = (args.key()?, reserve_options(args.argv(), cx.settings)?);
+    let key = args.key()?;
+    let options = reserve_options(args.argv(), cx.settings)?;
     if cx.keys.find_typed::<BloomValue>(key)?.is_some() {
         return Err(ReplyError::of_state("ERR item exists"));
     }
@@ -90,7 +91,8 @@ fn reserve(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 /// Parses the options of BF.INSERT up to the items. Returns `None` for NOCREATE. As in Redis, options are recognized by
 /// their first letters.
 fn insert_options(args: &mut Args<'_>, settings: &Settings) -> Result<Option<Options>, ReplyError> {
-    let (mut options, mut may_create) = (Options::default_of(settings), true);
+    let mut options = Options::default_of(settings);
+    let mut may_create = true;
     let next = |args: &mut Args<'_>| {
         args.next_opt().map(<[u8]>::to_vec).ok_or_else(|| ReplyError::arity("bf.insert"))
     };
@@ -118,8 +120,11 @@ fn insert_options(args: &mut Args<'_>, settings: &Settings) -> Result<Option<Opt
 }
 
 fn insert(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, mut options) = (args.key()?, insert_options(args, cx.settings)?);
-    options.iter_mut().for_each(|options| options.growth.is_scaling &= options.growth.expansion > 0);
+    let key = args.key()?;
+    let mut options = insert_options(args, cx.settings)?;
+    if let Some(options) = &mut options {
+    options.growth.is_scaling &= options.growth.expansion > 0;
+    }
     add_items(cx, key, args.argv().tail(args.position()), options, Replies::Array)
 }
 
@@ -145,8 +150,12 @@ fn add_items(
     options: Option<Options>,
     replies: Replies,
 ) -> HandlerResult {
-    let (room, must_obey, start) = (Room::of(cx), cx.session.must_obey(), cx.reply.out.len());
-    let (mut is_new, mut accepted, mut refusal) = (false, 0, None);
+    let room = Room::of(cx);
+    let must_obey = cx.session.must_obey();
+    let start = cx.reply.out.len();
+    let mut is_new = false;
+    let mut accepted = 0;
+    let mut refusal = None;
     loop {
         if let Some(mut filter) = cx.keys.typed_mut::<BloomValue>(key)? {
             for item in items.iter() {

@@ -27,7 +27,8 @@ fn scandump(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn loadchunk(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let cursor = args.i64().map_err(|_| ReplyError::fixed("ERR Second argument must be numeric"))?;
-    let (cursor, chunk) = (u64::try_from(cursor).unwrap_or(0), args.bytes()?);
+    let cursor = u64::try_from(cursor).unwrap_or(0);
+    let chunk = args.bytes()?;
     let loaded = cx.keys.typed_mut::<BloomValue>(key)?.map(|mut filter| filter.load_chunk(cursor, chunk));
     match loaded {
         Some(Ok(())) => {}

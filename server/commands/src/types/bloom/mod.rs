@@ -42,8 +42,10 @@ fn info(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if args.left() > 2 {
         return Err(ReplyError::arity("bf.info"));
     }
-    let (filter, reply) = (cx.keys.typed::<BloomValue>(args.key()?)?.ok_or(NOT_FOUND)?, &mut cx.reply);
-    let (layers, growth) = (filter.layers().len() as u64, filter.growth());
+    let filter = cx.keys.typed::<BloomValue>(args.key()?)?.ok_or(NOT_FOUND)?;
+    let reply = &mut cx.reply;
+    let layers = filter.layers().len() as u64;
+    let growth = filter.growth();
     let all = [
         ("CAPACITY", "Capacity", Some(filter.capacity())),
         ("SIZE", "Size", Some(FILTER_BYTES + layers * LAYER_BYTES + filter.bytes())),

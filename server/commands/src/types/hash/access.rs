@@ -21,7 +21,9 @@ impl AccessArgs<'_> {
 fn hsetex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let parsed = AccessArgs::parse(cx, key, args, Access::Set)?;
-    let (expiry, pairs, limits) = (parsed.expiry, parsed.fields.pairs(), &cx.settings.limits);
+    let expiry = parsed.expiry;
+    let pairs = parsed.fields.pairs();
+    let limits = &cx.settings.limits;
     let removes = matches!(expiry, Expiry::At(at_ms) if is_past(cx, at_ms));
     let names = pairs.clone().map(|(name, _)| name);
     let hash = if parsed.key_must_exist == Some(true) || parsed.fields_must_exist == Some(true) {

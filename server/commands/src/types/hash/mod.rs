@@ -195,7 +195,8 @@ fn hincrbyfloat(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn hscan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, cursor) = (args.key()?, scan_cursor(args)?);
+    let key = args.key()?;
+    let cursor = scan_cursor(args)?;
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let Some(hash) = keys.hash(key)? else {
         reply_empty_scan(reply);

@@ -54,7 +54,8 @@ pub(crate) fn at_ms(cx: &Cx<'_>, unit: ExpiryUnit, text: &[u8]) -> Result<i64, R
 
 /// Splits the arguments as Valkey does: returns those before the first FIELDS, and those after it.
 fn split_at_fields<'a>(args: &Args<'a>) -> Result<(Args<'a>, Args<'a>), ReplyError> {
-    let (argv, start) = (args.argv(), args.position());
+    let argv = args.argv();
+    let start = args.position();
     let at = (start..argv.len() - 1).find(|&at| argv.get(at).eq_ignore_ascii_case(b"FIELDS"));
     let at = at.ok_or(INVALID_COUNT)?;
     Ok((Args::new(argv.head(at), start), Args::new(argv, at + 1)))
@@ -192,7 +193,10 @@ impl<'a> AccessArgs<'a> {
     }
 
     fn parse_as_redis(cx: &Cx<'_>, mut args: Args<'a>, access: Access) -> Result<Self, ReplyError> {
-        let (mut key_must_exist, mut fields_must_exist, mut expiry, mut fields) = (None, None, None, None);
+        let mut key_must_exist = None;
+        let mut fields_must_exist = None;
+        let mut expiry = None;
+        let mut fields = None;
         let sets = access == Access::Set;
         while let Some(word) = args.next_opt() {
             let unit = ExpiryUnit::of(word);
@@ -235,7 +239,9 @@ impl<'a> AccessArgs<'a> {
         access: Access,
     ) -> Result<Self, ReplyError> {
         let (mut options, mut rest) = split_at_fields(args)?;
-        let (mut key_must_exist, mut fields_must_exist, mut option) = (None, None, ExpiryOption::Missing);
+        let mut key_must_exist = None;
+        let mut fields_must_exist = None;
+        let mut option = ExpiryOption::Missing;
         let sets = access == Access::Set;
         while let Some(word) = options.next_opt() {
             if sets && let Some(must_exist) = existence_of_fields(word, fields_must_exist) {

@@ -26,7 +26,9 @@ fn arrappend(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn arrinsert(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, path, index) = (args.key()?, args.bytes()?, integer(args.bytes()?)?);
+    let key = args.key()?;
+    let path = args.bytes()?;
+    let index = integer(args.bytes()?)?;
     insert(cx, key, path, Some(index), args, "json.arrinsert")
 }
 
@@ -66,7 +68,8 @@ fn insert(
 }
 
 fn arrpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, mut form) = (args.key()?, Form::Text);
+    let key = args.key()?;
+    let mut form = Form::Text;
     if args.left() > 1 && args.flag("FORMAT") {
         form = Form::named(args.bytes()?, "STRINGS")?;
         if cx.reply.resp == Resp::V2 {

@@ -43,13 +43,16 @@ impl<'a> Options<'a> {
 }
 
 pub(super) fn get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, options) = (args.key()?, Options::parse(args, cx.reply.resp)?);
+    let key = args.key()?;
+    let options = Options::parse(args, cx.reply.resp)?;
     let mut budget = budget::of(cx);
     let Some(document) = document(&mut cx.keys, key)? else {
         cx.reply.null();
         return Ok(());
     };
-    let (root, reply, format) = (document.root(), &mut cx.reply, &options.format);
+    let root = document.root();
+    let reply = &mut cx.reply;
+    let format = &options.format;
     let paths = if options.paths.is_empty() { &[ROOT] } else { &options.paths[..] };
     let budget = budget.with(root);
     let selection = match paths {
@@ -82,7 +85,8 @@ fn by_path<'a>(
     budget: &mut Budget,
 ) -> Result<Selection<'a>, ReplyError> {
     let is_legacy = paths.iter().all(|text| Path::is_legacy_text(text));
-    let (mut members, mut seen) = (Vec::new(), HashSet::default());
+    let mut members = Vec::new();
+    let mut seen = HashSet::default();
     for &text in paths.iter().filter(|&text| seen.insert(text)) {
         let Ok(path) = Path::parse(text) else { continue };
         members.push((text, select(root, &path, is_legacy, budget)?.ok_or(NO_PATH)?));
@@ -114,7 +118,8 @@ fn expanded(
 /// JSON.MGET. A per-key error becomes a null. The command fails only if its budget is exhausted.
 fn mget(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let last = args.argv().len() - 1;
-    let (path, mut budget) = (Path::parse(args.argv().get(last)).ok(), budget::OfKeys::new(cx));
+    let path = Path::parse(args.argv().get(last)).ok();
+    let mut budget = budget::OfKeys::new(cx);
     cx.reply.array(last - 1);
     for key in args.argv().head(last).tail(1).iter() {
         let Some((document, path)) = document(&mut cx.keys, key).ok().flatten().zip(path.as_ref()) else {

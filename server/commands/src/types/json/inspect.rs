@@ -29,7 +29,9 @@ fn inspect(
     errors: Errors,
     tell: impl Fn(&mut Reply<'_>, View<'_>) -> Option<()>,
 ) -> HandlerResult {
-    let (path, mut budget, reply) = (path.unwrap_or(ROOT), budget::of(cx), &mut cx.reply);
+    let path = path.unwrap_or(ROOT);
+    let mut budget = budget::of(cx);
+    let reply = &mut cx.reply;
     let fail = |reply: &mut Reply<'_>, error: Option<ReplyError>| {
         error.map_or(Ok(()), Err)?;
         reply.null();
@@ -82,8 +84,8 @@ pub(super) fn type_name(value: View<'_>) -> &'static str {
 }
 
 fn type_of(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (errors, start) =
-        (Errors { no_key: [None, None], no_match: None, other_type: None }, cx.reply.out.len());
+    let errors = Errors { no_key: [None, None], no_match: None, other_type: None };
+    let start = cx.reply.out.len();
     inspect(cx, args.key()?, args.next_opt(), errors, |reply, value| {
         reply.text(type_name(value));
         Some(())
@@ -166,7 +168,8 @@ fn debug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if !args.flag("MEMORY") {
         return Err(ReplyError::fixed("ERR unknown subcommand - try `JSON.DEBUG HELP`"));
     }
-    let (key, path) = (args.next_opt().ok_or_else(|| ReplyError::arity("json.debug"))?, args.next_opt());
+    let key = args.next_opt().ok_or_else(|| ReplyError::arity("json.debug"))?;
+    let path = args.next_opt();
     if cx.keys.exists(key) {
         let errors = Errors { no_key: [None, None], no_match: Some(NO_PATH), other_type: None };
         return measure(cx, key, path, errors, |value| Some(value.memory_bytes() as i64));

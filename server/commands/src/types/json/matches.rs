@@ -42,9 +42,11 @@ impl<'a> Change<'a> {
         cx: &mut Cx<'_>,
         mut change: impl FnMut(&mut Value, &Location, Copies) -> Result<R, ReplyError>,
     ) -> Result<Results<R>, ReplyError> {
-        let (room, mut budget) = (Room::of(cx), budget::of(cx));
+        let room = Room::of(cx);
+        let mut budget = budget::of(cx);
         let mut document = document_mut(&mut cx.keys, self.key)?.ok_or(NO_KEY)?;
-        let (root, path) = (document.root_mut(), parse_path(self.path)?);
+        let root = document.root_mut();
+        let path = parse_path(self.path)?;
         let locations = path.locate(root, budget.with(root)).map_err(error)?;
         let mut order: Vec<_> = (0..locations.len())
             .filter(|&index| root.at(&locations[index]).is_some_and(self.applies_to))

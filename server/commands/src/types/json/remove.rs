@@ -13,12 +13,16 @@ const MAY_BE_KEPT: ReplyError = ReplyError::fixed(
 
 /// As in Redis 8.8, a document whose root loses its last child is deleted.
 fn del(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, path, mut budget) = (args.key()?, args.next_opt().unwrap_or(ROOT), budget::of(cx));
+    let key = args.key()?;
+    let path = args.next_opt().unwrap_or(ROOT);
+    let mut budget = budget::of(cx);
     let is_in_doubt = matches!(rules::writer(cx, args.argv().name()), Writer::EarlierRedis | Writer::Unknown);
     let is_from_file = rules::is_from_file(cx);
-    let (mut removed, mut is_gone) = (0, false);
+    let mut removed = 0;
+    let mut is_gone = false;
     if let Some(mut document) = document_mut(&mut cx.keys, key)? {
-        let (root, path) = (document.root_mut(), parse_path(path)?);
+        let root = document.root_mut();
+        let path = parse_path(path)?;
         if path.is_root() {
             (removed, is_gone) = (1, true);
         } else {
@@ -46,7 +50,9 @@ fn del(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 /// JSON.CLEAR. A match nested inside another match is not counted. Redis fails in that case, after clearing some of the
 /// matches.
 fn clear(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, path, mut budget) = (args.key()?, args.next_opt().unwrap_or(ROOT), budget::of(cx));
+    let key = args.key()?;
+    let path = args.next_opt().unwrap_or(ROOT);
+    let mut budget = budget::of(cx);
     if !args.is_empty() {
         return Err(ReplyError::arity("json.clear"));
     }

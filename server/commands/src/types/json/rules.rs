@@ -50,8 +50,10 @@ pub(super) fn writer(cx: &Cx<'_>, name: &[u8]) -> Writer {
 
 /// Runs a command that writes. `parse` reads its arguments as Valkey does.
 pub(super) fn write(cx: &mut Cx<'_>, args: &mut Args<'_>, in_redis: Handler, parse: Parser) -> HandlerResult {
-    let (argv, is_logged_write) = (args.argv(), cx.session.must_obey());
-    let (given, is_stream) = (mark_of(cx, argv.name()), cx.session.is(SessionFlags::MASTER));
+    let argv = args.argv();
+    let is_logged_write = cx.session.must_obey();
+    let given = mark_of(cx, argv.name());
+    let is_stream = cx.session.is(SessionFlags::MASTER);
     let rules = match (given, cx.session.json_writer()) {
         _ if !is_logged_write => of_clients(cx, argv),
         (Some(mark), _) => mark.rules,
@@ -87,7 +89,8 @@ fn write_as_redis(
     handler: Handler,
     parse: Parser,
 ) -> (Option<Mark>, HandlerResult) {
-    let (argv, changes_before) = (args.argv(), cx.keys.changes());
+    let argv = args.argv();
+    let changes_before = cx.keys.changes();
     let is_passed_on = cx.keys.is_logged() || cx.session.is(SessionFlags::MASTER);
     let is_for_valkey = is_passed_on && cx.server.replication.has_valkey_reader();
     let is_unknown = writer(cx, argv.name()) == Writer::Unknown;
@@ -97,7 +100,8 @@ fn write_as_redis(
         || Mark::of(argv.name()).is_some()
         || cx.settings.json_log_rules.is_some()
         || cx.server.disk.saves().dialect().needs_json_marks();
-    let (mark, result) = (needs_mark.then_some(Mark { rules: Rules::Redis, is_portable }), handler(cx, args));
+    let mark = needs_mark.then_some(Mark { rules: Rules::Redis, is_portable });
+    let result = handler(cx, args);
     let has_changed = cx.keys.changes() > changes_before;
     if is_unknown && verdict == Some(Verdict::Runs(Agreement::None)) {
         cx.session.json_evidence.is_ambiguous = true;

@@ -10,7 +10,9 @@ use protocol::Resp;
 
 /// As in stock, an invalid operand is an error only if the path has a match of the right type.
 fn calculate(cx: &mut Cx<'_>, args: &mut Args<'_>, operator: Operator, event: &str) -> HandlerResult {
-    let (key, path, operand) = (args.key()?, args.bytes()?, operand(args.bytes()?));
+    let key = args.key()?;
+    let path = args.bytes()?;
+    let operand = operand(args.bytes()?);
     let change = Change::new(key, path, |value| matches!(value, View::Number(_)));
     let mut failed_at = None;
     let results = change.run(cx, |value, location, _| {

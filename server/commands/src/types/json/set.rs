@@ -52,7 +52,8 @@ fn float_type(args: &mut Args<'_>) -> Result<FloatType, ReplyError> {
 
 fn set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, path, text) = (args.key()?, args.bytes()?, args.bytes()?);
-    let (mut mode, mut floats) = (SetMode::Always, None);
+    let mut mode = SetMode::Always;
+    let mut floats = None;
     while !args.is_empty() {
         if mode == SetMode::Always && args.flag("NX") {
             mode = SetMode::IfMissing;
@@ -100,8 +101,10 @@ fn write(
     mode: SetMode,
     write: Write,
 ) -> Result<bool, ReplyError> {
-    let (room, mut budget) = (Room::of(cx), budget::of(cx));
-    let (document, value) = (document_mut(&mut cx.keys, key)?, value.map_err(error)?);
+    let room = Room::of(cx);
+    let mut budget = budget::of(cx);
+    let document = document_mut(&mut cx.keys, key)?;
+    let value = value.map_err(error)?;
     if let Some(mut document) = document {
         let root = document.root_mut();
         if is_root(path) && write == Write::Replace && mode != SetMode::IfMissing {
@@ -171,15 +174,19 @@ fn mset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if !args.left().is_multiple_of(3) {
         return Err(ReplyError::arity("json.mset"));
     }
-    let (mut budget, mut bytes, mut writes) =
-        (budget::OfKeys::new(cx), 0_usize, Vec::with_capacity(args.left() / 3));
+    let mut budget = budget::OfKeys::new(cx);
+    let mut bytes = 0_usize;
+    let mut writes = Vec::with_capacity(args.left() / 3);
     while !args.is_empty() {
-        let (key, path, value) = (args.key()?, args.bytes()?, Value::parse(args.bytes()?));
+        let key = args.key()?;
+        let path = args.bytes()?;
+        let value = Value::parse(args.bytes()?);
         let document = cx.keys.find_typed::<JsonValue>(key).map_err(|_| WRONG_TYPE)?;
         let place = if is_root(path) {
             Place::Root
         } else {
-            let (document, path) = (document.ok_or(NOT_AT_ROOT)?, parse_path(path)?);
+            let document = document.ok_or(NOT_AT_ROOT)?;
+            let path = parse_path(path)?;
             let target = path.target(document.root(), SetMode::Always, budget.with(key, document.root()));
             target.map_err(no_target)?.map_or(Place::Nowhere, Place::Within)
         };

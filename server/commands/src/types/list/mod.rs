@@ -337,8 +337,11 @@ impl LposOptions {
     /// Returns the indices of the matches, in the order of the search.
     fn run(&self, list: &ListValue, value: &[u8]) -> Vec<usize> {
         let all = |n: usize| if n == 0 { usize::MAX } else { n };
-        let (from, len) = (if self.rank > 0 { End::Head } else { End::Tail }, list.len());
-        let (mut compared, mut matches, mut found) = (0, 0, Vec::new());
+        let from = if self.rank > 0 { End::Head } else { End::Tail };
+        let len = list.len();
+        let mut compared = 0;
+        let mut matches = 0;
+        let mut found = Vec::new();
         list.visit_while(outermost(from, all(self.max_compared), len), from, |element| {
             compared += 1;
             if !element.is(value) {

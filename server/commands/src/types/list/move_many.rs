@@ -24,7 +24,8 @@ impl Amount {
         if !(is_exact || args.flag("COUNT")) || args.left() != 2 {
             return Err(ReplyError::SYNTAX);
         }
-        let (most, keeps_order) = (at_least(args, 1, COUNT)? as usize, args.flag("BULK"));
+        let most = at_least(args, 1, COUNT)? as usize;
+        let keeps_order = args.flag("BULK");
         if !(keeps_order || args.flag("OBO")) {
             return Err(ReplyError::SYNTAX);
         }
@@ -50,7 +51,8 @@ impl<'a> Move<'a> {
 
     /// Replies with the moved elements, in their new order.
     fn run(&self, cx: &mut Cx<'_>, amount: &Amount) -> HandlerResult {
-        let (&Move { from, to, from_end, to_end }, limits) = (self, &cx.settings.limits);
+        let &Move { from, to, from_end, to_end } = self;
+        let limits = &cx.settings.limits;
         if !self.is_possible(cx, amount)? {
             cx.reply.null_array();
             return Ok(());
@@ -99,7 +101,8 @@ fn lmovem(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn blmovem(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let lists = Move::parse(args)?;
-    let (deadline_ms, amount) = (deadline_ms(args.bytes()?, cx.now_ms)?, Amount::parse(args)?);
+    let deadline_ms = deadline_ms(args.bytes()?, cx.now_ms)?;
+    let amount = Amount::parse(args)?;
     if !cx.may_wait() || lists.is_possible(cx, &amount)? && !must_queue(cx, BlockedOn::List, lists.from) {
         return lists.run(cx, &amount);
     }

@@ -104,8 +104,10 @@ fn move_or_wait(
 
 fn blmove(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (from, to) = (args.key()?, args.key()?);
-    let (from_word, from_end) = (args.peek().unwrap_or_default(), end(args)?);
-    let (to_word, to_end) = (args.peek().unwrap_or_default(), end(args)?);
+    let from_word = args.peek().unwrap_or_default();
+    let from_end = end(args)?;
+    let to_word = args.peek().unwrap_or_default();
+    let to_end = end(args)?;
     let deadline_ms = deadline_ms(args.bytes()?, cx.now_ms)?;
     if move_or_wait(cx, from, to, (from_end, to_end), deadline_ms)? {
         cx.keys.rewrite(&[b"LMOVE", from, to, from_word, to_word]);

@@ -206,7 +206,8 @@ fn reply_members(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: Operation) -> 
     let now_ms = keys.hides_before_ms();
     let held = sets(keys, &names)?;
     let sets = live(&held, &names, now_ms);
-    let (start, mut count) = (reply.out.len(), 0);
+    let start = reply.out.len();
+    let mut count = 0;
     operation.run(&sets, &cx.settings.limits, |member| {
         element(reply, member);
         count += 1;

@@ -45,7 +45,9 @@ fn members<'a>(
 }
 
 fn expire(cx: &mut Cx<'_>, args: &mut Args<'_>, unit: ExpiryUnit) -> HandlerResult {
-    let (key, at_ms, mut conditions) = (args.key()?, at_ms(cx, unit, args.bytes()?)?, Conditions::default());
+    let key = args.key()?;
+    let at_ms = at_ms(cx, unit, args.bytes()?)?;
+    let mut conditions = Conditions::default();
     let fields = members(args, |args| {
         conditions.read(args);
         conditions.check()
@@ -71,7 +73,8 @@ struct AddArgs<'a> {
 
 impl<'a> AddArgs<'a> {
     fn parse(cx: &Cx<'_>, args: &mut Args<'a>) -> Result<Self, ReplyError> {
-        let (mut must_exist, mut expiry) = (None, None);
+        let mut must_exist = None;
+        let mut expiry = None;
         let members = members(args, |args| {
             if let Some(word) = ["MNX", "MXX"].into_iter().find(|word| args.flag(word)) {
                 return must_exist.replace(word == "MXX").map_or(Ok(()), |_| Err(only_one_of("MXX or MNX")));
@@ -88,7 +91,8 @@ impl<'a> AddArgs<'a> {
 }
 
 fn saddex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, AddArgs { must_exist, expiry, members }) = (args.key()?, AddArgs::parse(cx, args)?);
+    let key = args.key()?;
+    let AddArgs { must_exist, expiry, members } = AddArgs::parse(cx, args)?;
     cx.keys.expire_fields(key, members.iter());
     let set = cx.keys.find_typed::<SetValue>(key)?;
     let exists = |member| set.as_ref().is_some_and(|set| set.contains(member));
@@ -111,7 +115,9 @@ fn saddex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 /// Adds members, and logs SADD and their expiry. Returns how many are new or were given another expiry.
 fn add(cx: &mut Cx<'_>, key: &[u8], members: Argv<'_>, expiry: Expiry) -> Result<usize, ReplyError> {
-    let (limits, mut changes, mut has_persisted) = (&cx.settings.limits, 0, false);
+    let limits = &cx.settings.limits;
+    let mut changes = 0;
+    let mut has_persisted = false;
     let mut set = cx.keys.get_or_create_timed::<SetValue>(key, members.iter())?;
     for member in members.iter() {
         let is_new = set.insert(member, limits);

@@ -116,7 +116,8 @@ fn smembers(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn sscan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, cursor) = (args.key()?, scan_cursor(args)?);
+    let key = args.key()?;
+    let cursor = scan_cursor(args)?;
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let Some(set) = keys.set(key)? else {
         reply_empty_scan(reply);
@@ -140,7 +141,8 @@ fn spop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         let count = positive(args)?;
         return spop_many(cx, key, count);
     }
-    let (mut rng, now_ms) = (cx.keys.rng().fork(), cx.keys.hides_before_ms());
+    let mut rng = cx.keys.rng().fork();
+    let now_ms = cx.keys.hides_before_ms();
     let Some(popped) = cx.keys.timed_mut::<SetValue>(key, [])?.and_then(|mut set| set.pop(now_ms, &mut rng))
     else {
         cx.reply.null();
@@ -155,7 +157,8 @@ fn spop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn spop_many(cx: &mut Cx<'_>, key: &[u8], count: usize) -> HandlerResult {
     let mut rng = cx.keys.rng().fork();
-    let (db, now_ms) = (cx.keys.db(), cx.keys.hides_before_ms());
+    let db = cx.keys.db();
+    let now_ms = cx.keys.hides_before_ms();
     let Some(mut set) = cx.keys.timed_mut::<SetValue>(key, [])?.filter(|_| count > 0) else {
         cx.keys.unchanged();
         cx.reply.set(0);

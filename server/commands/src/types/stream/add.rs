@@ -119,7 +119,8 @@ fn xadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let options = Options::parse(args, true)?;
     let id_at = args.position() - 1;
-    let (limits, obeys) = (&cx.settings.limits, cx.session.must_obey());
+    let limits = &cx.settings.limits;
+    let obeys = cx.session.must_obey();
     if options.sender.is_some() && !obeys && options.new_id.is_some_and(|id| id != NewId::Auto) {
         return Err(ReplyError::fixed(
             "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs",
@@ -174,7 +175,8 @@ fn add_with_options(
     options: &Options<'_>,
     trim: Option<Trim>,
 ) -> HandlerResult {
-    let (key, mut content) = (entry.key, None);
+    let key = entry.key;
+    let mut content = None;
     let message = options.sender.map(|Sender { producer, idempotent_id }| Message {
         producer,
         idempotent_id: idempotent_id.unwrap_or_else(|| content.insert(content_id(entry.fields))),
@@ -202,7 +204,8 @@ fn add_with_options(
         stream.idempotency_mut().record(message, added, cx.now_ms);
     }
     let trimmed = trim.map(|trim| trim_with(stream, &trim, options.references.unwrap_or_default()));
-    let (trimmed, len) = (trimmed.unwrap_or_default(), stream.len());
+    let trimmed = trimmed.unwrap_or_default();
+    let len = stream.len();
     reply_id(&mut cx.reply, added);
     if message.is_some() {
         cx.keys.note_extended_stream(key);
@@ -214,7 +217,11 @@ fn add_with_options(
     cx.keys.effects().keep_out_of_log();
     if cx.keys.is_logged() {
         entry.log(cx, added);
-        log::wrapped(cx, key, |log| message.into_iter().for_each(|message| log.record(message, added)));
+        log::wrapped(cx, key, |log| {
+        if let Some(message) = message {
+        log.record(message, added);
+        }
+        });
         log::trim(cx, key, &trimmed, len);
     }
     Ok(())
@@ -287,7 +294,8 @@ fn xtrim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Ok(());
     };
     if let Some(references) = options.references {
-        let (trimmed, len) = (trim_with(stream, &trim, references), stream.len());
+        let trimmed = trim_with(stream, &trim, references);
+        let len = stream.len();
         cx.reply.integer(trimmed.count() as i64);
         if trimmed.count() > 0 {
             cx.keys.changed_by(trimmed.count() as usize, key, Classes::STREAM, "xtrim");
@@ -315,8 +323,10 @@ fn xtrim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn xsetid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, last_id) = (args.key()?, id(args.bytes()?)?);
-    let (mut entries_added, mut max_deleted) = (None, None);
+    let key = args.key()?;
+    let last_id = id(args.bytes()?)?;
+    let mut entries_added = None;
+    let mut max_deleted = None;
     while !args.is_empty() {
         if option(args, "ENTRIESADDED") {
             let added = u64::try_from(args.i64()?);

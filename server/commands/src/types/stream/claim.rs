@@ -189,7 +189,8 @@ fn xautoclaim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     found?;
     target.touch_consumer(cx);
-    let (last_id, now_ms) = (target.progress(cx)?.last_id, cx.now_ms);
+    let last_id = target.progress(cx)?.last_id;
+    let now_ms = cx.now_ms;
     let claimed = target.stream(cx)?.claim_idle(target.group, target.consumer, &how, now_ms);
     let claimed = claimed.ok_or_else(|| no_key_or_group(target.key, target.group))?;
     for (id, outcome) in &claimed.entries {

@@ -24,7 +24,8 @@ impl<'a> Request<'a> {
         const NOT_POSITIVE: ReplyError = ReplyError::fixed("ERR Number of IDs must be a positive integer");
         const TOO_FEW: ReplyError =
             ReplyError::fixed("ERR The `numids` parameter must match the number of arguments");
-        let (mut references, mut ids) = (None, None);
+        let mut references = None;
+        let mut ids = None;
         while !args.is_empty() {
             if option(args, "IDS") {
                 ids = Some(IdList::take(args, NOT_POSITIVE, TOO_FEW)?);

@@ -25,7 +25,8 @@ pub(super) fn take_sender<'a>(
     if sender.is_some() {
         return Err(ReplyError::fixed("ERR syntax error, IDMP/IDMPAUTO specified multiple times"));
     }
-    let (producer, idempotent_id) = (args.bytes()?, if is_auto { None } else { Some(args.bytes()?) });
+    let producer = args.bytes()?;
+    let idempotent_id = if is_auto { None } else { Some(args.bytes()?) };
     if producer.is_empty() {
         let option = if is_auto { "IDMPAUTO" } else { "IDMP" };
         return Err(stream_error(format_args!("syntax error, {option} requires a non-empty producer ID")));
@@ -60,7 +61,8 @@ fn xcfgset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if args.is_empty() {
         return Err(ReplyError::fixed("ERR At least one parameter must be specified"));
     }
-    let (mut duration, mut size) = (None, None);
+    let mut duration = None;
+    let mut size = None;
     while !args.is_empty() {
         if option(args, "IDMP-DURATION") {
             take_limit(args, &mut duration, ("IDMP-DURATION", "seconds"), IdmpLimits::DURATIONS)?;
@@ -89,7 +91,8 @@ fn xcfgset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn xidmprecord(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let message = Message { producer: args.bytes()?, idempotent_id: args.bytes()? };
-    let (entry, obeys) = (id(args.bytes()?)?, cx.session.must_obey());
+    let entry = id(args.bytes()?)?;
+    let obeys = cx.session.must_obey();
     let stream = cx.keys.stream_mut(key)?.ok_or(ReplyError::NO_SUCH_KEY)?;
     if message.producer.is_empty() {
         return Err(ReplyError::fixed("ERR producer ID must be non-empty"));

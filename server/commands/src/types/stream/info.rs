@@ -31,7 +31,9 @@ fn full_count(args: &mut Args<'_>) -> Result<Option<usize>, ReplyError> {
 }
 
 fn xinfo_stream(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (keys, reply, is_redis) = (&mut cx.keys, &mut cx.reply, cx.settings.identity == Identity::Redis);
+    let keys = &mut cx.keys;
+    let reply = &mut cx.reply;
+    let is_redis = cx.settings.identity == Identity::Redis;
     let stream = stream_of(keys, args.key()?)?;
     let full = full_count(args)?;
     // Some clients refuse a reply with fields that they do not know.
@@ -85,7 +87,8 @@ fn reply_common_fields(reply: &mut Reply<'_>, stream: &StreamValue) {
 }
 
 fn idmp_fields(stream: &StreamValue) -> [(&'static str, u64); 6] {
-    let (limits, records) = (stream.idmp_limits(), stream.idempotency());
+    let limits = stream.idmp_limits();
+    let records = stream.idempotency();
     let counters = records.map(Idempotency::counters).unwrap_or_default();
     [
         ("idmp-duration", limits.duration_seconds),
@@ -156,7 +159,9 @@ fn full_consumer(reply: &mut Reply<'_>, group: &ConsumerGroup, consumer: &Consum
 fn full_pending(reply: &mut Reply<'_>, id: StreamId, owner: Option<&[u8]>, pending: &Pending) {
     reply.array(3 + usize::from(owner.is_some()));
     reply_id(reply, id);
-    owner.into_iter().for_each(|owner| reply.bulk(owner));
+    if let Some(owner) = owner {
+    reply.bulk(owner);
+    }
     reply.integer(pending.delivery_time_ms);
     reply.integer(pending.delivery_count as i64);
 }

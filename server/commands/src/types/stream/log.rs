@@ -32,7 +32,8 @@ impl Progress {
 
     /// Calls `log` with the command that sets this progress.
     fn with_command(self, key: &[u8], group: &[u8], log: impl FnOnce(&[&[u8]])) {
-        let (mut id, mut read) = ([0; StreamId::TEXT_LEN], itoa::Buffer::new());
+        let mut id = [0; StreamId::TEXT_LEN];
+        let mut read = itoa::Buffer::new();
         let read = read.format(self.entries_read.unwrap_or(-1).max(-1)).as_bytes();
         log(&[b"XGROUP", b"SETID", key, group, self.last_id.text(&mut id), b"ENTRIESREAD", read]);
     }
@@ -85,7 +86,8 @@ pub(super) fn delivery(
 pub(super) fn redelivery(cx: &mut Cx<'_>, key: &[u8], (name, consumer): (&[u8], &[u8]), ids: &[StreamId]) {
     let Some(group) = cx.keys.held_stream(key).and_then(|stream| stream.group(name)) else { return };
     let counts: Vec<_> = ids.iter().filter_map(|&id| Some((id, group.pending(id)?.delivery_count))).collect();
-    let (mut time, mut count) = (itoa::Buffer::new(), itoa::Buffer::new());
+    let mut time = itoa::Buffer::new();
+    let mut count = itoa::Buffer::new();
     let time = time.format(cx.now_ms).as_bytes();
     for run in counts.chunk_by(|a, b| a.1 == b.1).flat_map(|run| run.chunks(CLAIMED_MAX)) {
         let mut texts = vec![[0; StreamId::TEXT_LEN]; run.len()];

@@ -58,7 +58,8 @@ impl<'a> IdList<'a> {
         if len > args.left() {
             return Err(too_few);
         }
-        let (argv, first) = (args.argv(), args.position());
+        let argv = args.argv();
+        let first = args.position();
         *args = Args::new(argv, first + len);
         Ok(IdList { argv: argv.tail(first), len })
     }

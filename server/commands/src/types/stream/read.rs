@@ -36,7 +36,8 @@ const NEW: StreamId = StreamId::MAX;
 
 impl<'a> Query<'a> {
     fn parse(cx: &Cx<'_>, args: &mut Args<'a>, is_group: bool) -> Result<Query<'a>, ReplyError> {
-        let (name, now_ms) = (cx.name(), cx.now_ms);
+        let name = cx.name();
+        let now_ms = cx.now_ms;
         let mut query = Query {
             budget: Budget::unlimited(&cx.reply),
             block: None,
@@ -125,7 +126,8 @@ fn position(
     if let Some(Reader { group, .. }) = reader
         && stream.is_none_or(|stream| stream.group(group).is_none())
     {
-        let (key, group) = (String::from_utf8_lossy(key), String::from_utf8_lossy(group));
+        let key = String::from_utf8_lossy(key);
+        let group = String::from_utf8_lossy(group);
         return Err(ReplyError::new(format!(
             "NOGROUP No such key '{key}' or consumer group '{group}' in XREADGROUP with GROUP option"
         ))
@@ -273,7 +275,8 @@ fn deliver(cx: &mut Cx<'_>, key: &[u8], reader: Reader<'_>, query: &Query<'_>) -
     let now_ms = cx.now_ms;
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let Some(stream) = keys.stream_mut(key)? else { return Ok(()) };
-    let (mut ids, mut progress) = (Vec::new(), None);
+    let mut ids = Vec::new();
+    let mut progress = None;
     reply_counted(reply, |reply| {
         let after = stream.deliver(group, consumer, query.budget.count(), query.ack, now_ms, |entry| {
             reply_entry(reply, entry);
@@ -315,13 +318,15 @@ fn claim_and_deliver(
     if cx.is_retry && cx.server.data.are_writes_paused() {
         return Ok(false);
     }
-    let (Reader { group, consumer }, now_ms) = (reader, cx.now_ms);
+    let Reader { group, consumer } = reader;
+    let now_ms = cx.now_ms;
     if touch_consumer(cx, key, group, consumer) {
         log::new_consumer(cx, key, group, consumer);
     }
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let Some(stream) = keys.stream_mut(key)? else { return Ok(false) };
-    let (start, latest_ms) = (reply.out.len(), now_ms - query.min_idle_ms.unwrap_or(0));
+    let start = reply.out.len();
+    let latest_ms = now_ms - query.min_idle_ms.unwrap_or(0);
     let visit = |entry: &StreamEntry<'_>, before: &Pending| {
         reply_with_history(
             reply,
@@ -333,7 +338,8 @@ fn claim_and_deliver(
     };
     let count = query.budget.count();
     let claimed = stream.deliver_idle((group, consumer), latest_ms, count, now_ms, visit).unwrap_or_default();
-    let (mut new, mut progress) = (Vec::new(), None);
+    let mut new = Vec::new();
+    let mut progress = None;
     if claimed.len() < count && query.budget.has_room() {
         let left = count - claimed.len();
         let after = stream.deliver(group, consumer, left, query.ack, now_ms, |entry| {
@@ -374,7 +380,8 @@ fn deliver_again(
     after: StreamId,
     budget: &Budget,
 ) -> HandlerResult {
-    let (now_ms, is_logged) = (cx.now_ms, cx.keys.is_logged());
+    let now_ms = cx.now_ms;
+    let is_logged = cx.keys.is_logged();
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let Some(stream) = keys.stream_mut(key)? else { return Ok(()) };
     let mut logged_ids = Vec::new();

@@ -19,7 +19,8 @@ impl Request {
         let modes = [("SILENT", Release::Silent), ("FAIL", Release::Fail), ("FATAL", Release::Fatal)];
         let mode = modes.into_iter().find(|(word, _)| args.flag(word));
         let (_, mut how) = mode.ok_or(ReplyError::fixed("ERR mode must be SILENT, FAIL, or FATAL"))?;
-        let (mut force, mut ids) = (false, None);
+        let mut force = false;
+        let mut ids = None;
         while !args.is_empty() {
             if option(args, "IDS") {
                 if args.peek().and_then(parse_i64) > Some(i64::from(i32::MAX)) {

@@ -69,7 +69,8 @@ fn put_bit(bytes: &mut [u8], at: u64, bit: bool) {
 }
 
 fn setbit(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, at) = (args.key()?, offset(cx, args.bytes()?, None)?);
+    let key = args.key()?;
+    let at = offset(cx, args.bytes()?, None)?;
     let bit = args.i64_in(0..=1, ReplyError::fixed("ERR bit is not an integer or out of range"))? == 1;
     let mut before = false;
     change_bits(cx, key, at, [((at, at), ())], |(), bytes| {
@@ -82,7 +83,8 @@ fn setbit(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn getbit(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, at) = (args.key()?, offset(cx, args.bytes()?, None)?);
+    let key = args.key()?;
+    let at = offset(cx, args.bytes()?, None)?;
     let range = |len| bytes_of((at, at), len);
     let bit = with_range(cx.keys.get(key).map(Entry::value), range, |bytes| bit_at(bytes, at % 8))?;
     cx.reply.integer(i64::from(bit));

@@ -210,7 +210,8 @@ fn pfselftest(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     let failed = |text: String| ReplyError::new(format!("TESTFAILED {text}"));
     let sparse_max_bytes = cx.settings.limits.hll_sparse_max_bytes;
     let seed = cx.keys.rng().u64(..);
-    let (mut sparse, mut dense) = (hll::empty(), hll::empty());
+    let mut sparse = hll::empty();
+    let mut dense = hll::empty();
     hll::make_dense(&mut dense).map_err(|_| CORRUPT)?;
     let mut checkpoint = 1;
     for n in 1..=ELEMENTS {

@@ -115,7 +115,9 @@ pub(super) fn send_directly(reply: &mut Reply<'_>, session: &mut Session, string
 #[inline(never)]
 fn reply_copy(reply: &mut Reply<'_>, string: StringRef<'_>) {
     reply.bulk_head(string.len());
-    reply.room_for(string.len()).into_iter().for_each(|out| string.write_to(out));
+    if let Some(out) = reply.room_for(string.len()) {
+    string.write_to(out);
+    }
     reply.raw(b"\r\n");
 }
 
@@ -129,11 +131,16 @@ fn reply_in_pieces(
     reply.bulk_head(string.len());
     // Reference the base string only if it is already shared. Otherwise, the reply would prevent merging the patches
     // into it.
-    let (base, mut at) = (string.shared_base().filter(|_| sends_directly), 0);
+    let base = string.shared_base().filter(|_| sends_directly);
+    let mut at = 0;
     for piece in string.pieces(0..string.len()) {
         match base.and_then(|base| large_part_of(base, session, |_| at..at + piece.len())) {
             Some(part) => session.send_string(reply.out.len(), part),
-            None => reply.room_for(piece.len()).into_iter().for_each(|out| out.extend_from_slice(piece)),
+            None => {
+            if let Some(out) = reply.room_for(piece.len()) {
+            out.extend_from_slice(piece);
+            }
+            }
         }
         at += piece.len();
     }
@@ -195,7 +202,8 @@ pub(super) fn len_of(value: Option<ValueRef<'_>>) -> Result<usize, ReplyError> {
 }
 
 fn get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, takes_strings) = (args.key()?, cx.takes_strings());
+    let key = args.key()?;
+    let takes_strings = cx.takes_strings();
     reply_or_send(cx, key, takes_strings).map(|_| ())
 }
 

@@ -154,7 +154,8 @@ fn counted_pairs<'a>(cx: &Cx<'_>, args: &mut Args<'a>) -> Result<Argv<'a>, Reply
 
 fn msetex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let words = counted_pairs(cx, args)?;
-    let (mut must_exist, mut option) = (None, ExpiryOption::Missing);
+    let mut must_exist = None;
+    let mut option = ExpiryOption::Missing;
     while let Some(word) = args.next_opt() {
         match existence(word, must_exist) {
             None => option.read(word, args, "KEEPTTL", cx)?,
@@ -187,7 +188,8 @@ fn msetex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 /// Records that MSETEX has set a key. Redis and Valkey publish the `set` and `expire` events in opposite orders.
 fn publish_set(cx: &mut Cx<'_>, key: &[u8], expiry: Expiry) {
-    let (expires, identity) = (matches!(expiry, Expiry::At(_)), cx.settings.identity);
+    let expires = matches!(expiry, Expiry::At(_));
+    let identity = cx.settings.identity;
     if expires && identity == Identity::Redis {
         cx.keys.event(Classes::GENERIC, "expire", key);
     }

@@ -17,7 +17,8 @@ fn check_length(cx: &Cx<'_>, len: usize, more: usize) -> HandlerResult {
 fn append(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, more) = (args.key()?, args.bytes()?);
     let old = cx.keys.find(key).map(Entry::value);
-    let (present, len) = (old.is_some(), len_of(old)?);
+    let present = old.is_some();
+    let len = len_of(old)?;
     check_length(cx, len, more.len())?;
     if present {
         cx.keys.edit_string(key, |entry| entry.append(more)).ok_or(ReplyError::WRONG_TYPE)?;
@@ -39,7 +40,8 @@ fn setrange(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, offset, patch) = (args.key()?, args.i64()?, args.bytes()?);
     let offset = usize::try_from(offset).map_err(|_| ReplyError::OFFSET_OUT_OF_RANGE)?;
     let old = cx.keys.find(key).map(Entry::value);
-    let (present, len) = (old.is_some(), len_of(old)?);
+    let present = old.is_some();
+    let len = len_of(old)?;
     if patch.is_empty() {
         cx.reply.integer(len as i64);
         return Ok(());

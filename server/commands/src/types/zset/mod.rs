@@ -62,7 +62,8 @@ impl AddCommand {
 fn zadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let command = AddCommand::parse(args);
-    let (argv, first) = (args.argv(), args.position());
+    let argv = args.argv();
+    let first = args.position();
     let pairs = args.pairs().filter(|pairs| pairs.len() > 0).ok_or(ReplyError::SYNTAX)?;
     command.check(pairs.len())?;
     let is_score = |at| at >= first && at % 2 == first % 2;
@@ -70,7 +71,8 @@ fn zadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn zincrby(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (argv, key) = (args.argv(), args.key()?);
+    let argv = args.argv();
+    let key = args.key()?;
     let pairs = args.pairs().ok_or(ReplyError::SYNTAX)?;
     let options = AddOptions { incr: true, ..AddOptions::default() };
     let command = AddCommand { options, changed: false };
@@ -91,7 +93,8 @@ pub(crate) fn add(
     command: &AddCommand,
     elements: Vec<(f64, &[u8])>,
 ) -> HandlerResult {
-    let (options, limits) = (command.options, &cx.settings.limits);
+    let options = command.options;
+    let limits = &cx.settings.limits;
     if options.xx && cx.keys.find_typed::<ZSetValue>(key)?.is_none() {
         if options.incr {
             cx.reply.null();
@@ -102,7 +105,9 @@ pub(crate) fn add(
     }
     let mut zset = cx.keys.get_or_create::<ZSetValue>(key)?;
     zset.expect(elements.len(), limits);
-    let (mut added, mut updated, mut last) = (0, 0, Added::Skipped);
+    let mut added = 0;
+    let mut updated = 0;
+    let mut last = Added::Skipped;
     let mut outcome = Ok(());
     for (score, member) in elements {
         match zset.add(member, score, options, limits) {

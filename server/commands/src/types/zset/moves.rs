@@ -61,7 +61,9 @@ fn move_members(
 }
 
 fn log(cx: &mut Cx<'_>, (from, to): (&[u8], &[u8]), moved: &Chosen) {
-    let (mut members, mut pairs, mut text) = (ArgVec::default(), ArgVec::default(), Vec::new());
+    let mut members = ArgVec::default();
+    let mut pairs = ArgVec::default();
+    let mut text = Vec::new();
     for (member, score) in moved {
         text.clear();
         append_double(&mut text, *score);
@@ -80,13 +82,17 @@ fn zmove(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         let count = if args.is_empty() { usize::MAX } else { count_to_pop(args)? };
         return move_members(cx, keys, |source, _| first(count, source.range(source.ranks_by_score(&range))));
     }
-    let (end, count) = (end_to_pop(args)?, count_to_pop(args)?);
+    let end = end_to_pop(args)?;
+    let count = count_to_pop(args)?;
     move_members(cx, keys, |source, _| outermost(source, end, count))
 }
 
 fn bzmove(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (from, to, end) = (args.key()?, args.key()?, end_to_pop(args)?);
-    let (deadline_ms, count) = (deadline_ms(args.bytes()?, cx.now_ms)?, count_to_pop(args)?);
+    let from = args.key()?;
+    let to = args.key()?;
+    let end = end_to_pop(args)?;
+    let deadline_ms = deadline_ms(args.bytes()?, cx.now_ms)?;
+    let count = count_to_pop(args)?;
     let is_empty = cx.keys.find_typed::<ZSetValue>(from)?.is_none();
     if from != to && cx.may_wait() && (is_empty || must_queue(cx, BlockedOn::SortedSet, from)) {
         wait(cx, BlockedOn::SortedSet, &[from], deadline_ms, cx.argv.into());
@@ -96,7 +102,9 @@ fn bzmove(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn zmovemember(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (keys, mut must_exist, mut members) = ((args.key()?, args.key()?), None, None);
+    let keys = (args.key()?, args.key()?);
+    let mut must_exist = None;
+    let mut members = None;
     while let Some(word) = args.next_opt() {
         if members.is_none() && word.eq_ignore_ascii_case(b"MEMBERS") {
             members = Some(counted_members(args)?);

@@ -231,7 +231,8 @@ fn zrandmember(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn zscan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, cursor) = (args.key()?, scan_cursor(args)?);
+    let key = args.key()?;
+    let cursor = scan_cursor(args)?;
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let Some(zset) = keys.typed::<ZSetValue>(key)? else {
         reply_empty_scan(reply);

@@ -88,7 +88,10 @@ impl<'a> Query<'a> {
         stores: bool,
     ) -> Result<Query<'a>, ReplyError> {
         let (mut min, mut max) = (args.bytes()?, args.bytes()?);
-        let (mut with_scores, mut must_exist, mut offset, mut limit) = (false, false, 0, -1);
+        let mut with_scores = false;
+        let mut must_exist = false;
+        let mut offset = 0;
+        let mut limit = -1;
         while !args.is_empty() {
             if !stores && args.flag("WITHSCORES") {
                 with_scores = true;
@@ -106,7 +109,8 @@ impl<'a> Query<'a> {
                 return Err(ReplyError::SYNTAX);
             }
         }
-        let (by, reverse) = (by.unwrap_or(By::Rank), reverse.unwrap_or(false));
+        let by = by.unwrap_or(By::Rank);
+        let reverse = reverse.unwrap_or(false);
         if limit != -1 && by == By::Rank {
             return Err(ReplyError::fixed(
                 "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX",

@@ -13,7 +13,8 @@ pub(super) fn decode(lua: &mut Lua, settings: &Settings) -> Result<usize> {
     if matches!(*text, [0, _, ..] | [_, 0, ..]) {
         return Err(lua.error("JSON parser does not support UTF-16 or UTF-32"));
     }
-    let (unescaped, elements) = (lua.buffer(), lua.buffer_of());
+    let unescaped = lua.buffer();
+    let elements = lua.buffer_of();
     let mut decoder = Decoder { lua, settings, text: &text, at: 0, token_at: 0, unescaped, elements };
     let first = decoder.token()?;
     let value = decoder.value(first, 0)?;
@@ -305,7 +306,9 @@ impl Decoder<'_> {
 /// power of ten are exact as doubles, so their quotient is rounded correctly.
 #[inline]
 fn short_decimal(text: &[u8]) -> Option<(f64, usize)> {
-    let (mut digits, mut scale, mut has_point) = (0i64, 1i64, false);
+    let mut digits = 0i64;
+    let mut scale = 1i64;
+    let mut has_point = false;
     for (len, &byte) in text.iter().enumerate().take(16) {
         match byte {
             b'0'..=b'9' => {

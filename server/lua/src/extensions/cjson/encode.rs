@@ -9,7 +9,8 @@ pub(super) fn encode(lua: &mut Lua, settings: &Settings) -> Result<usize> {
     if lua.arg_count() != 1 {
         return Err(lua.arg_error(1, "expected 1 argument"));
     }
-    let (value, out) = (lua.arg(1), lua.buffer());
+    let value = lua.arg(1);
+    let out = lua.buffer();
     let mut encoder = Encoder { lua, settings, out };
     encoder.value(value, 0)?;
     let out = encoder.out;
@@ -57,7 +58,8 @@ impl Encoder<'_> {
         // lua-cjson stores the highest key in an `int`, which becomes negative on overflow.
         let fits = |keys: &Indices| keys.max <= f64::from(i32::MAX);
         let Some(Indices { max, count }) = Indices::of(self.lua, table)?.filter(fits) else { return Ok(0) };
-        let (ratio, safe) = (self.settings.sparse_ratio.get(), self.settings.sparse_safe.get());
+        let ratio = self.settings.sparse_ratio.get();
+        let safe = self.settings.sparse_safe.get();
         if ratio == 0 || max <= count as f64 * f64::from(ratio) || max <= f64::from(safe) {
             Ok(max as usize)
         } else if self.settings.sparse_convert.get() {
@@ -77,7 +79,8 @@ impl Encoder<'_> {
 
     fn object(&mut self, table: Table, depth: usize) -> Result<()> {
         self.out.push(b'{')?;
-        let (start, mut cursor) = (self.out.len(), 0);
+        let start = self.out.len();
+        let mut cursor = 0;
         while let Some((key, value)) = self.lua.next_entry(table, &mut cursor)? {
             if self.out.len() > start {
                 self.out.push(b',')?;

@@ -23,7 +23,10 @@ pub fn check_aof(args: &[String], is_balas: bool) -> io::Result<i32> {
     let now_ms = clock::now_ms();
     let code =
         check_aof_command("redis-check-aof", args, now_ms, &mut io::stdin().lock(), &mut io::stdout())?;
-    let ([path], EXIT_OK, true) = (args, code, is_balas) else { return Ok(code) };
+    let [path] = args else { return Ok(code) };
+    if code != EXIT_OK || !is_balas {
+    return Ok(code);
+    }
     let Err(failure) = load(Path::new(path)) else {
         say!("[move] Balas: yes");
         return Ok(EXIT_OK);

@@ -90,7 +90,8 @@ impl Watch {
         const NOTICEABLE_BYTES: u64 = 16 << 20;
         // Without `/proc`, the check runs unprotected.
         let _ = os::oom::volunteer();
-        let ((running, ended), before_bytes) = (channel(), os::memory::used_bytes());
+        let (running, ended) = channel();
+        let before_bytes = os::memory::used_bytes();
         let look = move || {
             for room in rooms().filter(Room::is_scarce) {
                 economize();

@@ -168,7 +168,8 @@ pub(super) fn move_slot(slot: u16, port: Option<u16>, deployment: &Temporary<'_>
     if !target.is_master() {
         return Err(Error::refused(&target.address, "is a replica, so it cannot own a slot"));
     }
-    let (port, goal) = (target.address.port, Goal { target: target.id.clone(), slots: vec![slot] });
+    let port = target.address.port;
+    let goal = Goal { target: target.id.clone(), slots: vec![slot] };
     let running_replicas = cluster.replicas_of(&goal.target).len() as u64;
     let client = &mut cluster.members[member].client;
     if client.info()?.number("connected_slaves") > Some(running_replicas) {

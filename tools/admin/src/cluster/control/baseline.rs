@@ -227,7 +227,9 @@ impl Link {
     /// awaited. Then returns the IDs of the waiting clients.
     fn waiting_clients(&mut self) -> Result<Vec<String>, Error> {
         let clients = wait_for("the test's last commands", PATIENCE_MS, &Interrupt::default(), || {
-            let (before, clients, after) = (self.test_calls()?, self.test_clients()?, self.test_calls()?);
+            let before = self.test_calls()?;
+            let clients = self.test_clients()?;
+            let after = self.test_calls()?;
             let is_quiet =
                 before == after && clients.iter().all(|client| client.is_waiting || !client.has_input);
             Ok(is_quiet.then_some(clients))

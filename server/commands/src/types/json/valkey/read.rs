@@ -18,7 +18,9 @@ fn selection<'a>(root: &'a Value, path: &Path, budget: &mut Budget) -> Result<Se
 }
 
 pub(crate) fn get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, mut format, mut texts) = (args.key()?, Format::default(), Vec::new());
+    let key = args.key()?;
+    let mut format = Format::default();
+    let mut texts = Vec::new();
     while !args.is_empty() {
         if args.flag("INDENT") {
             format.indent = args.next_opt().ok_or(SYNTAX)?;
@@ -37,7 +39,8 @@ pub(crate) fn get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         cx.reply.null();
         return Ok(());
     };
-    let (root, is_modern) = (document.root(), texts.iter().any(|text| text.starts_with(b"$")));
+    let root = document.root();
+    let is_modern = texts.iter().any(|text| text.starts_with(b"$"));
     budget.with(root);
     let mut select = |text| {
         let path = Path::parse(text);
@@ -58,7 +61,8 @@ pub(crate) fn get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 pub(crate) fn mget(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let last = args.argv().len() - 1;
-    let (path, mut budget) = (Path::parse(args.argv().get(last)), budget::OfKeys::new(cx));
+    let path = Path::parse(args.argv().get(last));
+    let mut budget = budget::OfKeys::new(cx);
     cx.reply.array(last - 1);
     for key in args.argv().head(last).tail(1).iter() {
         let document = cx.keys.typed::<JsonValue>(key).map_err(|_| WRONG_TYPE)?;
@@ -80,7 +84,8 @@ fn with_matches(
     is_lenient: bool,
     tell: impl FnOnce(&mut Reply<'_>, Vec<View<'_>>, bool) -> Result<(), Error>,
 ) -> HandlerResult {
-    let (path, mut budget) = (Path::parse(path), budget::of(cx));
+    let path = Path::parse(path);
+    let mut budget = budget::of(cx);
     let document = cx.keys.typed::<JsonValue>(key).map_err(|_| WRONG_TYPE)?;
     let root = document.as_deref().map(JsonValue::root);
     match root.map(|root| path.select(root, budget.with(root))) {

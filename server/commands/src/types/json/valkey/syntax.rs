@@ -31,7 +31,8 @@ fn one<'a>(
     args: &mut Args<'a>,
     operation: impl FnOnce(&mut Args<'a>) -> Result<Operation<'a>, ReplyError>,
 ) -> Parsed<'a> {
-    let (key, path) = (args.key()?, args.next_opt().unwrap_or(ROOT));
+    let key = args.key()?;
+    let path = args.next_opt().unwrap_or(ROOT);
     let operation = operation(args)?;
     finish(args).map(|()| Some(Request::One((key, Write { path, operation }))))
 }
@@ -101,7 +102,8 @@ pub(crate) fn strappend<'a>(args: &mut Args<'a>) -> Parsed<'a> {
     if args.left() > 2 {
         return one(args, |args| args.bytes().map(Operation::AppendText));
     }
-    let (key, operation) = (args.key()?, Operation::AppendText(args.bytes()?));
+    let key = args.key()?;
+    let operation = Operation::AppendText(args.bytes()?);
     Ok(Some(Request::One((key, Write { path: ROOT, operation }))))
 }
 

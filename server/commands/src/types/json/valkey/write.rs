@@ -89,7 +89,8 @@ fn plan_all<'k>(
     request: &Request<'k>,
     budget: &mut budget::OfKeys<'k>,
 ) -> Result<Vec<Change>, Failure> {
-    let (limits, is_mset) = (limits(cx), matches!(request, Request::Several(_)));
+    let limits = limits(cx);
+    let is_mset = matches!(request, Request::Several(_));
     let planned = request.writes().map(|(key, write)| {
         let document = cx.keys.find_typed::<JsonValue>(key).map_err(|_| Failure::Key(WRONG_TYPE))?;
         match document.as_deref().map(JsonValue::root) {
@@ -107,7 +108,8 @@ fn plan_all<'k>(
 ///
 /// Requires: `changes` come from [`plan_all`], and have not been applied.
 fn agreement<'k>(cx: &Cx<'_>, request: &Request<'k>, changes: &[Change]) -> Agreement {
-    let (mut budget, mut worst) = (budget::OfKeys::new(cx), Agreement::Full);
+    let mut budget = budget::OfKeys::new(cx);
+    let mut worst = Agreement::Full;
     for ((key, write), change) in request.writes().zip(changes) {
         let own = match (change, cx.keys.held_typed::<JsonValue>(key), &write.operation) {
             (Change::Within(plan), Some(document), _) => {
@@ -159,7 +161,8 @@ pub(crate) fn write(
     request: &Request<'_>,
     must_compare: bool,
 ) -> Result<Agreement, ReplyError> {
-    let (mut budget, changes_before) = (budget::OfKeys::new(cx), cx.keys.changes());
+    let mut budget = budget::OfKeys::new(cx);
+    let changes_before = cx.keys.changes();
     let mut changes = plan_all(cx, request, &mut budget)?;
     let agreement = if must_compare { agreement(cx, request, &changes) } else { Agreement::None };
     let logs_effects = cx.keys.is_logged() && agreement != Agreement::Full;
@@ -240,7 +243,8 @@ fn write_one(
     budget: &mut Budget,
     logs_effects: bool,
 ) -> HandlerResult {
-    let (mut has_lost_expiry, is_delete) = (false, matches!(operation, Operation::Delete));
+    let mut has_lost_expiry = false;
+    let is_delete = matches!(operation, Operation::Delete);
     let done = match change {
         Change::Nothing if is_delete => {
             cx.reply.integer(0);
@@ -256,12 +260,15 @@ fn write_one(
             Some(Done::Document)
         }
         Change::Delete => {
-            cx.keys.remove(key).into_iter().for_each(lazyfree::drop_entry);
+            if let Some(entry) = cx.keys.remove(key) {
+            lazyfree::drop_entry(entry);
+            }
             cx.reply.integer(1);
             Some(Done::Document)
         }
         Change::Within(mut plan) => {
-            let (edits, room) = (std::mem::take(&mut plan.edits), Room::of(cx));
+            let edits = std::mem::take(&mut plan.edits);
+            let room = Room::of(cx);
             let mut done = None;
             if !edits.is_empty() {
                 let mut document = document_mut(&mut cx.keys, key)?.ok_or(NO_KEY)?;
@@ -301,7 +308,8 @@ fn write_several(
     budget: &mut Budget,
     logs_effects: bool,
 ) -> HandlerResult {
-    let (mut drafts, mut positions) = (Vec::new(), HashMap::default());
+    let mut drafts = Vec::new();
+    let mut positions = HashMap::default();
     for ((key, write), change) in writes.iter().zip(changes) {
         let position = *positions.entry(key).or_insert_with(|| {
             let root = cx.keys.held_typed::<JsonValue>(key).map(|old| old.root().clone()).unwrap_or_default();

@@ -39,8 +39,10 @@ fn unit_meters(args: &mut Args<'_>) -> Result<f64, ReplyError> {
 fn reply_distance(reply: &mut Reply<'_>, distance: f64) {
     let scaled = (distance * 10_000.0).round_ties_even();
     let scaled = if scaled.abs() < i64::MAX as f64 { scaled as i64 } else { i64::MIN };
-    let (sign, scaled) = (if scaled < 0 { "-" } else { "" }, scaled.unsigned_abs());
-    let (mut whole, mut decimals) = (itoa::Buffer::new(), itoa::Buffer::new());
+    let sign = if scaled < 0 { "-" } else { "" };
+    let scaled = scaled.unsigned_abs();
+    let mut whole = itoa::Buffer::new();
+    let mut decimals = itoa::Buffer::new();
     let parts = [sign, whole.format(scaled / 10_000), ".", &decimals.format(10_000 + scaled % 10_000)[1..]];
     reply.text(&parts.concat());
 }

@@ -53,8 +53,10 @@ fn partition<T>(
     let pivot = choose_pivot(values, compare);
     values.swap(0, pivot);
     // Equal elements are collected at both ends. Those from `next` to `last` have not been compared yet.
-    let (mut left_equals, mut next) = (1, 1);
-    let (mut right_equals, mut last) = (len, len);
+    let mut left_equals = 1;
+    let mut next = 1;
+    let mut right_equals = len;
+    let mut last = len;
     loop {
         while next < last {
             match compare(&values[next], &values[0]) {

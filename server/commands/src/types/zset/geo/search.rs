@@ -167,7 +167,8 @@ impl Query {
     fn parse_area(&mut self, args: &mut Args<'_>, context: Context<'_>) -> HandlerResult {
         let is_circle = matches!(self.shape, Some(Shape::Circle { .. }));
         let is_rectangle = matches!(self.shape, Some(Shape::Rectangle { .. }));
-        let (left, is_polygon) = (args.left(), self.is_polygon());
+        let left = args.left();
+        let is_polygon = self.is_polygon();
         let may_be_polygon = !(is_circle || is_rectangle || self.from_member || self.from_location);
         if left > 2 && may_be_polygon && args.flag("BYPOLYGON") {
             let polygon = polygon(args)?;
@@ -302,7 +303,8 @@ fn sort(found: &mut [Found<'_>], order: Order, count: usize) {
 fn search(cx: &mut Cx<'_>, args: &mut Args<'_>, form: Form) -> HandlerResult {
     let target = if form == (Form::Search { stores: true }) { Some(args.key()?) } else { None };
     let key = args.key()?;
-    let (identity, limits) = (cx.settings.identity, &cx.settings.limits);
+    let identity = cx.settings.identity;
+    let limits = &cx.settings.limits;
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let zset = keys.typed::<ZSetValue>(key)?;
     let query = Query::parse(args, form, Context { zset: zset.as_deref(), identity })?;
@@ -328,7 +330,8 @@ fn search(cx: &mut Cx<'_>, args: &mut Args<'_>, form: Form) -> HandlerResult {
 /// the key specs find only the first. The options begin at `FIRST`.
 fn repeated_destination<const FIRST: usize>(argv: Argv<'_>, f: &mut dyn FnMut(usize, KeyFlags)) {
     let is = |at: usize, word: &[u8]| argv.get(at).eq_ignore_ascii_case(word);
-    let (mut at, mut last) = (FIRST, None);
+    let mut at = FIRST;
+    let mut last = None;
     while at + 1 < argv.len() {
         if is(at, b"STORE") || is(at, b"STOREDIST") {
             last = Some(at);
