@@ -4,7 +4,7 @@ use crate::id::{Address, NodeIp};
 
 /// A node's `cluster-announce-client-*` and `availability-zone` settings. Unset values are empty or 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ForClients {
+pub struct ClientFacingInfo {
     pub ipv4: NodeIp,
     pub ipv6: NodeIp,
     pub tcp_port: u16,
@@ -21,7 +21,7 @@ pub struct ClientKind {
     pub is_internal: bool,
 }
 
-impl ForClients {
+impl ClientFacingInfo {
     /// Returns the address to report to `client`. `own` is the node's internal address, which other nodes use.
     pub fn address(&self, own: Address, client: ClientKind) -> Address {
         if client.is_internal {

@@ -5,7 +5,7 @@ use std::fmt;
 
 /// Orders a shard's in-sync sets: first by epoch, then by version.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub struct Stamp {
+pub struct SetStamp {
     /// The configuration epoch of the master that proposed the set.
     pub epoch: Epoch,
     pub version: u64,
@@ -15,7 +15,7 @@ pub struct Stamp {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct InSyncSet {
     pub shard: ShardId,
-    pub stamp: Stamp,
+    pub stamp: SetStamp,
     /// The number of recent failovers that proved unnecessary, because the old master reappeared right afterward.
     pub false_failovers: u8,
     /// The master and the replicas. Empty if the shard has become asynchronous.
@@ -24,7 +24,7 @@ pub struct InSyncSet {
 
 /// A voter's record of a vote that may have elected its candidate. A pledge never expires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Pledge {
+pub struct VotePledge {
     pub shard: ShardId,
     pub candidate: NodeId,
     pub epoch: Epoch,
@@ -39,7 +39,7 @@ impl InSyncSet {
         };
         Some(InSyncSet {
             shard: ShardId::parse(shard.as_bytes())?,
-            stamp: Stamp { epoch: Epoch(epoch.parse().ok()?), version: version.parse().ok()? },
+            stamp: SetStamp { epoch: Epoch(epoch.parse().ok()?), version: version.parse().ok()? },
             false_failovers: false_failovers.parse().ok()?,
             members: members
                 .split_terminator(',')
@@ -51,17 +51,17 @@ impl InSyncSet {
 
 impl fmt::Display for InSyncSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let InSyncSet { shard, stamp: Stamp { epoch, version }, false_failovers, members } = self;
+        let InSyncSet { shard, stamp: SetStamp { epoch, version }, false_failovers, members } = self;
         let members: Vec<&str> = members.iter().map(NodeId::as_str).collect();
         write!(f, "{shard}:{epoch}:{version}:{false_failovers}:{}", members.join(","))
     }
 }
 
-impl Pledge {
+impl VotePledge {
     /// Parses `shard:candidate:epoch`.
-    pub(crate) fn parse(text: &str) -> Option<Pledge> {
+    pub(crate) fn parse(text: &str) -> Option<VotePledge> {
         let [shard, candidate, epoch] = text.split(':').collect::<Vec<_>>()[..] else { return None };
-        Some(Pledge {
+        Some(VotePledge {
             shard: ShardId::parse(shard.as_bytes())?,
             candidate: NodeId::parse(candidate.as_bytes())?,
             epoch: Epoch(epoch.parse().ok()?),
@@ -69,7 +69,7 @@ impl Pledge {
     }
 }
 
-impl fmt::Display for Pledge {
+impl fmt::Display for VotePledge {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}:{}", self.shard, self.candidate, self.epoch)
     }

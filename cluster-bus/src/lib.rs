@@ -4,7 +4,7 @@
 //!   [`Action`]s for the caller to execute.
 //! * [`wire`] encodes and decodes messages, and splits byte streams into frames.
 //! * [`RoutingTable`] is a snapshot of slot ownership, for the threads that run commands.
-//! * [`Roster`] decides which replicas a synchronous master waits for.
+//! * [`ReplicaRoster`] decides which replicas a synchronous master waits for.
 //! * [`NodesConf`] is the parsed content of nodes.conf.
 //! * `sim`, behind the feature of the same name, is a deterministic, single-threaded cluster simulator.
 //!
@@ -45,12 +45,12 @@ mod machine;
 pub mod sim;
 
 pub use flags::NodeFlags;
-pub use for_clients::{ClientKind, ForClients};
+pub use for_clients::{ClientKind, ClientFacingInfo};
 pub use id::{Address, Epoch, ID_LEN, MigrationId, NodeId, NodeIp, ShardId};
-pub use in_sync::{InSyncSet, Pledge, Stamp};
+pub use in_sync::{InSyncSet, VotePledge, SetStamp};
 pub use machine::*;
-pub use nodes_conf::{ConfError, ConfProblem, LineFor, NodeRecord, NodesConf};
+pub use nodes_conf::{ConfError, ConfProblem, NodeLineFormat, NodeRecord, NodesConf};
 pub use protocol::slot_set::{SLOT_BITMAP_LEN, SlotBitmap, SlotSet, bitmap_has, bitmap_slots};
-pub use roster::{DropReason, Peer, Roster, RosterChange, Round};
+pub use roster::{DropReason, RosterReplica, ReplicaRoster, RosterChange, ReviewRound};
 pub use routing::{RouteNode, RoutingTable};
 pub use transfer::{Stage, Transfer};

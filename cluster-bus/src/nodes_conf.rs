@@ -11,15 +11,15 @@
 //! fields as a host name, and drops them after the first heartbeats. Addresses are only hints: a node with a known ID
 //! is accepted from another address.
 //!
-//! Valkey's aux fields for [client-facing addresses](ForClients) are read but not written. Servers reject a file with
+//! Valkey's aux fields for [client-facing addresses](ClientFacingInfo) are read but not written. Servers reject a file with
 //! unknown fields, and every heartbeat carries these values anyway.
 //!
 //! CLUSTER NODES returns the same lines without aux fields.
 
 use crate::flags::NodeFlags;
-use crate::for_clients::ForClients;
+use crate::for_clients::ClientFacingInfo;
 use crate::id::{Address, Epoch, NodeId, NodeIp, ShardId};
-use crate::in_sync::{InSyncSet, Pledge};
+use crate::in_sync::{InSyncSet, VotePledge};
 use crate::transfer::Transfer;
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
@@ -39,7 +39,7 @@ pub struct NodesConf {
     pub open_votes: Vec<NodeId>,
     /// The newest sets of the synchronous shards, and the votes that concern them. Redis ignores these, too.
     pub in_sync_sets: Vec<InSyncSet>,
-    pub pledges: Vec<Pledge>,
+    pub pledges: Vec<VotePledge>,
     /// The replicas that this master is dropping from its set.
     pub leaving_members: Vec<NodeId>,
     /// All nodes have reported that they support re-election. This is saved because a node that is down cannot report
@@ -60,7 +60,7 @@ pub struct NodeRecord {
     pub address: Address,
     pub hostname: String,
     pub human_nodename: String,
-    pub for_clients: ForClients,
+    pub for_clients: ClientFacingInfo,
     pub shard: Option<ShardId>,
     pub flags: NodeFlags,
     pub master: Option<NodeId>,
@@ -77,7 +77,7 @@ pub struct NodeRecord {
 
 /// The format of a node's line, which depends on its destination.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum LineFor {
+pub enum NodeLineFormat {
     /// nodes.conf, with aux fields.
     File,
     /// A client: CLUSTER NODES, CLUSTER REPLICAS.
@@ -186,7 +186,7 @@ impl NodesConf {
             } else if pair[0].eq_ignore_ascii_case("inSyncSet") {
                 self.in_sync_sets.push(InSyncSet::parse(pair[1]).ok_or(ConfProblem::Value("inSyncSet"))?);
             } else if pair[0].eq_ignore_ascii_case("pledge") {
-                self.pledges.push(Pledge::parse(pair[1]).ok_or(ConfProblem::Value("pledge"))?);
+                self.pledges.push(VotePledge::parse(pair[1]).ok_or(ConfProblem::Value("pledge"))?);
             } else if pair[0].eq_ignore_ascii_case("leavingMember") {
                 self.leaving_members.push(node_id(pair[1])?);
             } else if pair[0].eq_ignore_ascii_case("allKnowReelection") {
@@ -212,7 +212,7 @@ impl NodesConf {
     pub fn text(&self, tls_primary: bool) -> String {
         let mut text = String::new();
         for node in &self.nodes {
-            node.write_line(&mut text, LineFor::File, tls_primary);
+            node.write_line(&mut text, NodeLineFormat::File, tls_primary);
             text.push('\n');
         }
         let current = self.current_epoch;
@@ -244,7 +244,7 @@ impl NodeRecord {
             address: Address::default(),
             hostname: String::new(),
             human_nodename: String::new(),
-            for_clients: ForClients::default(),
+            for_clients: ClientFacingInfo::default(),
             shard: None,
             flags: NodeFlags::NONE,
             master: if *master == "-" { None } else { Some(node_id(master)?) },
@@ -327,7 +327,7 @@ impl NodeRecord {
     }
 
     /// Appends the line of this node, without a line break.
-    pub fn write_line(&self, out: &mut String, reader: LineFor, tls_primary: bool) {
+    pub fn write_line(&self, out: &mut String, reader: NodeLineFormat, tls_primary: bool) {
         let address = &self.address;
         let (port, other_name, other_port) = if tls_primary {
             (address.tls_port, "tcp-port", address.tcp_port)
@@ -335,10 +335,10 @@ impl NodeRecord {
             (address.tcp_port, "tls-port", address.tls_port)
         };
         let _ = write!(out, "{} {}:{port}@{}", self.id, address.ip, address.bus_port);
-        if !self.hostname.is_empty() || reader == LineFor::File {
+        if !self.hostname.is_empty() || reader == NodeLineFormat::File {
             let _ = write!(out, ",{}", self.hostname);
         }
-        if reader == LineFor::File {
+        if reader == NodeLineFormat::File {
             let _ = write!(out, ",{other_name}={other_port}");
             if !self.human_nodename.is_empty() {
                 let _ = write!(out, ",nodename={}", self.human_nodename);
@@ -438,7 +438,7 @@ mod tests {
             )
         };
         let conf = NodesConf::parse(text(fields).as_bytes(), false).unwrap();
-        let ForClients { ipv4, ipv6, tcp_port, tls_port, zone } = &conf.nodes[0].for_clients;
+        let ClientFacingInfo { ipv4, ipv6, tcp_port, tls_port, zone } = &conf.nodes[0].for_clients;
         assert_eq!(
             (ipv4.as_str(), ipv6.as_str(), *tcp_port, *tls_port, &**zone),
             ("10.0.0.9", "::9", 77, 78, "a")
@@ -460,10 +460,10 @@ mod tests {
         let conf = NodesConf::parse(good.as_bytes(), false).unwrap();
         let (a, b) = (node_id(A).unwrap(), node_id(B).unwrap());
         let shard = ShardId::parse(B.as_bytes()).unwrap();
-        let stamp = crate::Stamp { epoch: Epoch(1), version: 7 };
+        let stamp = crate::SetStamp { epoch: Epoch(1), version: 7 };
         assert_eq!(conf.in_sync_sets[0], InSyncSet { shard, stamp, false_failovers: 2, members: vec![a, b] });
         assert_eq!(conf.in_sync_sets[1].members, []);
-        assert_eq!(conf.pledges, [Pledge { shard, candidate: a, epoch: Epoch(3) }]);
+        assert_eq!(conf.pledges, [VotePledge { shard, candidate: a, epoch: Epoch(3) }]);
         assert_eq!(conf.leaving_members, [b]);
         assert_eq!(conf.text(false), good);
         for (name, value) in [("inSyncSet", format!("{B}:1:7:{A}")), ("pledge", format!("{B}:{A}:x"))] {
@@ -477,7 +477,7 @@ mod tests {
         let conf = NodesConf::parse(redis_7_0_conf().as_bytes(), false).unwrap();
         let mut text = String::new();
         for node in &conf.nodes {
-            node.write_line(&mut text, LineFor::Client, false);
+            node.write_line(&mut text, NodeLineFormat::Client, false);
             text.push('\n');
         }
         assert_eq!(text + "vars currentEpoch 4 lastVoteEpoch 3\n", redis_7_0_conf());

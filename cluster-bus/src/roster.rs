@@ -24,7 +24,7 @@ pub(crate) const STEP_MAX_MS: i64 = 200;
 
 /// The master's state during one review of its replicas. There are about ten rounds per second.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Round {
+pub struct ReviewRound {
     /// Monotonic time.
     pub now_ms: i64,
     pub log_end: u64,
@@ -38,7 +38,7 @@ pub struct Round {
 
 /// A replica's status in one review round.
 #[derive(Clone, Debug)]
-pub struct Peer<Id> {
+pub struct RosterReplica<Id> {
     pub id: Id,
     /// The offset that the replica has acknowledged on its current connection.
     pub acked_offset: Option<u64>,
@@ -92,7 +92,7 @@ enum State {
 }
 
 #[derive(Debug)]
-struct Awaited<Id> {
+struct AwaitedReplica<Id> {
     id: Id,
     state: State,
     /// A voter may consider the replica a member of the in-sync set.
@@ -108,17 +108,17 @@ struct Awaited<Id> {
 
 /// The replicas that a master waits for.
 #[derive(Debug)]
-pub struct Roster<Id> {
-    awaited: Vec<Awaited<Id>>,
+pub struct ReplicaRoster<Id> {
+    awaited: Vec<AwaitedReplica<Id>>,
     /// Dropped replicas that have all acknowledged writes, because writes have been refused since.
     still_complete: Vec<Id>,
-    last: Option<Round>,
+    last: Option<ReviewRound>,
 }
 
-impl<Id> Awaited<Id> {
-    fn new(id: Id, state: State) -> Awaited<Id> {
+impl<Id> AwaitedReplica<Id> {
+    fn new(id: Id, state: State) -> AwaitedReplica<Id> {
         let is_electable = state == State::Listed;
-        Awaited {
+        AwaitedReplica {
             id,
             state,
             is_electable,
@@ -135,7 +135,7 @@ impl<Id> Awaited<Id> {
     }
 
     /// Updates how long the replica has been silent, disconnected or lagging.
-    fn measure(&mut self, peer: Option<&Peer<Id>>, round: &Round, last: &Round) {
+    fn measure(&mut self, peer: Option<&RosterReplica<Id>>, round: &ReviewRound, last: &ReviewRound) {
         let step_ms = (round.now_ms - last.now_ms).clamp(0, STEP_MAX_MS);
         let lasted = |ms: i64, lasts: bool, step_ms: i64| if lasts { ms + step_ms } else { 0 };
         self.silent_ms = lasted(self.silent_ms, !peer.is_some_and(|peer| peer.has_answered), step_ms);
@@ -151,7 +151,7 @@ impl<Id> Awaited<Id> {
         self.acked_offset = acked.unwrap_or(0);
     }
 
-    fn fault(&self, peer: Option<&Peer<Id>>, is_needed: bool) -> Option<DropReason> {
+    fn fault(&self, peer: Option<&RosterReplica<Id>>, is_needed: bool) -> Option<DropReason> {
         match () {
             () if peer.is_some_and(|peer| peer.must_stay) => None,
             () if peer.is_some_and(|peer| !peer.is_eligible) => Some(DropReason::Ineligible),
@@ -165,11 +165,11 @@ impl<Id> Awaited<Id> {
     }
 }
 
-impl<Id: Clone + PartialEq> Roster<Id> {
+impl<Id: Clone + PartialEq> ReplicaRoster<Id> {
     /// Creates a roster from replicas that have all acknowledged writes.
-    pub fn new(members: impl IntoIterator<Item = Id>) -> Roster<Id> {
-        let awaited = members.into_iter().map(|id| Awaited::new(id, State::Listed)).collect();
-        Roster { awaited, still_complete: Vec::new(), last: None }
+    pub fn new(members: impl IntoIterator<Item = Id>) -> ReplicaRoster<Id> {
+        let awaited = members.into_iter().map(|id| AwaitedReplica::new(id, State::Listed)).collect();
+        ReplicaRoster { awaited, still_complete: Vec::new(), last: None }
     }
 
     /// Returns the replicas whose acknowledgements a reply needs.
@@ -206,17 +206,17 @@ impl<Id: Clone + PartialEq> Roster<Id> {
             }
             Some(replica) => replica.is_electable = true,
             None => {
-                self.awaited.push(Awaited { is_electable: true, ..Awaited::new(id, State::Joining(None)) })
+                self.awaited.push(AwaitedReplica { is_electable: true, ..AwaitedReplica::new(id, State::Joining(None)) })
             }
         }
     }
 
     /// Runs one review round, and returns the membership changes. If there are any, a new set must be stored.
     ///
-    /// Requires: `round` was read while replies waited for all of [`Roster::awaited`].
-    pub fn review(&mut self, round: Round, peers: &[Peer<Id>]) -> Vec<(Id, RosterChange)> {
+    /// Requires: `round` was read while replies waited for all of [`ReplicaRoster::awaited`].
+    pub fn review(&mut self, round: ReviewRound, peers: &[RosterReplica<Id>]) -> Vec<(Id, RosterChange)> {
         let is_first = self.last.is_none();
-        let last = self.last.replace(round).unwrap_or(Round { now_ms: round.now_ms, ..Round::default() });
+        let last = self.last.replace(round).unwrap_or(ReviewRound { now_ms: round.now_ms, ..ReviewRound::default() });
         let mut staying = self.awaited.iter().filter(|replica| !replica.is_dropped()).count();
         let mut changes = Vec::new();
         for replica in &mut self.awaited {
@@ -233,7 +233,7 @@ impl<Id: Clone + PartialEq> Roster<Id> {
                 (None, State::Dropped) => (replica.state, staying) = (State::Joining(None), staying + 1),
                 (None, State::Joining(offset)) => {
                     let offset = offset.unwrap_or(round.log_end);
-                    let has_all = |peer: &Peer<Id>| peer.acked_offset >= Some(offset);
+                    let has_all = |peer: &RosterReplica<Id>| peer.acked_offset >= Some(offset);
                     replica.state = State::Joining(Some(offset));
                     if peer.is_some_and(|peer| peer.is_eligible && peer.is_ready && has_all(peer)) {
                         (replica.state, replica.is_electable) = (State::Listed, true);
@@ -246,7 +246,7 @@ impl<Id: Clone + PartialEq> Roster<Id> {
         for peer in peers {
             let keeps_up = (peer.has_answered || is_first) && peer.acked_offset >= Some(last.asked_offset);
             if peer.is_eligible && keeps_up && self.awaited().all(|id| *id != peer.id) {
-                self.awaited.push(Awaited::new(peer.id.clone(), State::Joining(None)));
+                self.awaited.push(AwaitedReplica::new(peer.id.clone(), State::Joining(None)));
             }
         }
         self.forget_complete();
@@ -280,16 +280,16 @@ mod tests {
 
     /// A master that writes 100 bytes per round, with one replica.
     struct Shard {
-        roster: Roster<u8>,
-        round: Round,
+        roster: ReplicaRoster<u8>,
+        round: ReviewRound,
         is_applying: bool,
     }
 
     impl Shard {
         fn new(members: &[u8], min_replicas: usize) -> Shard {
             Shard {
-                roster: Roster::new(members.iter().copied()),
-                round: Round { min_replicas, ..Round::default() },
+                roster: ReplicaRoster::new(members.iter().copied()),
+                round: ReviewRound { min_replicas, ..ReviewRound::default() },
                 is_applying: false,
             }
         }
@@ -302,7 +302,7 @@ mod tests {
         ) -> Option<(RosterChange, i64)> {
             (1..300).find_map(|rounds| {
                 let acked_offset = acked(self.round.log_end);
-                let peer = Peer {
+                let peer = RosterReplica {
                     id: 1,
                     acked_offset,
                     has_answered,
@@ -311,7 +311,7 @@ mod tests {
                     is_ready: true,
                     must_stay: false,
                 };
-                let Round { now_ms, log_end, asked_offset, .. } = &mut self.round;
+                let ReviewRound { now_ms, log_end, asked_offset, .. } = &mut self.round;
                 (*now_ms, *log_end, *asked_offset) = (*now_ms + 100, *log_end + 100, *log_end + 100);
                 self.roster.review(self.round, &[peer]).first().map(|(_, change)| (*change, rounds * 100))
             })

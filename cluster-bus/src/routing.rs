@@ -1,6 +1,6 @@
 //! The routing table: the owners of all slots, as an immutable value that all threads can read.
 
-use crate::for_clients::ForClients;
+use crate::for_clients::ClientFacingInfo;
 use crate::id::{Address, Epoch, NodeId};
 use protocol::restart_wait::RestartWait;
 use protocol::slot_set::SlotSet;
@@ -17,7 +17,7 @@ pub struct RouteNode {
     pub address: Address,
     /// Empty if the node announces none.
     pub hostname: String,
-    pub for_clients: ForClients,
+    pub for_clients: ClientFacingInfo,
     pub is_master: bool,
     /// If it is a replica: the index of its master in [`RoutingTable::nodes`].
     pub master: Option<u16>,

@@ -45,7 +45,7 @@ impl Stage {
         (Stage::Abandoned, "abandoned"),
     ];
 
-    pub fn is_of_source(self) -> bool {
+    pub fn is_source_side(self) -> bool {
         (self as u8) < Stage::Importing as u8
     }
 

@@ -1,8 +1,8 @@
 //! The CLUSTER subcommands that change the cluster.
 
 use super::node::NodeIdx;
-use super::send::Audience;
-use super::slot_table::Imported;
+use super::send::PongRecipients;
+use super::slot_table::ImportProtection;
 use super::{Action, BumpOutcome, CommandError, Cx, Machine, notice};
 use crate::flags::NodeFlags;
 use crate::id::{Address, Epoch, NodeId, NodeIp, ShardId};
@@ -83,7 +83,7 @@ impl Machine {
         }
         let start = cx.out.len();
         self.become_replica_of(cx, idx);
-        self.broadcast_pong(cx, Audience::Everybody);
+        self.broadcast_pong(cx, PongRecipients::Everybody);
         self.finish_call(cx, start);
         Ok(())
     }
@@ -102,7 +102,7 @@ impl Machine {
         self.reset_manual_failover(cx);
         self.election.forget();
         notice(cx, format!("Moving myself to a new shard {}.", self.me().shard));
-        self.broadcast_pong(cx, Audience::Everybody);
+        self.broadcast_pong(cx, PongRecipients::Everybody);
         self.todo.save_and_sync();
         self.finish_call(cx, start);
     }
@@ -275,7 +275,7 @@ impl Machine {
     /// Temporarily protects an imported slot from claims that its former owner makes with a greater epoch.
     pub(super) fn defend(&mut self, cx: &Cx<'_>, slot: Slot) {
         let until_ms = cx.now_ms + IMPORT_PROTECTION_TIMEOUTS * self.config.node_timeout_ms;
-        self.slots.imported.insert(slot, Imported { until_ms, reclaims_left: IMPORT_RECLAIMS });
+        self.slots.imported.insert(slot, ImportProtection { until_ms, reclaims_left: IMPORT_RECLAIMS });
     }
 
     fn require_master(&self) -> Result<(), CommandError> {

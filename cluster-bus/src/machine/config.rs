@@ -1,7 +1,7 @@
 //! The settings of the cluster bus.
 
 use super::Seed;
-use crate::for_clients::ForClients;
+use crate::for_clients::ClientFacingInfo;
 use crate::id::NodeIp;
 
 /// The settings of the cluster bus. All can be changed at runtime with
@@ -48,7 +48,7 @@ pub struct Config {
     pub hostname: String,
     /// `cluster-announce-human-nodename`, empty if none.
     pub human_nodename: String,
-    pub for_clients: ForClients,
+    pub for_clients: ClientFacingInfo,
     /// `cluster-blacklist-ttl`: how long gossip cannot add a node again after CLUSTER FORGET.
     pub blacklist_ttl_ms: i64,
     /// `cluster-manual-failover-timeout`. The master pauses writes for at most twice as long.
@@ -90,7 +90,7 @@ impl Default for Config {
             tls_replication: false,
             hostname: String::new(),
             human_nodename: String::new(),
-            for_clients: ForClients::default(),
+            for_clients: ClientFacingInfo::default(),
             blacklist_ttl_ms: 60_000,
             manual_failover_timeout_ms: 5000,
             shows_open_slots_of_master: false,

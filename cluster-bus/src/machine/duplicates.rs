@@ -22,7 +22,7 @@ const ANSWER_MAX_MS: i64 = 2000;
 const CHALLENGES_MAX: usize = 64;
 
 /// A PING that checks whether a node's known process is still running, after another process has used its ID.
-pub(super) struct Challenge {
+pub(super) struct DuplicateIdCheck {
     /// The run ID of the other process.
     run: u64,
     /// The link to the known process. The challenge is answered when the link's PONG count reaches `pongs`.
@@ -45,7 +45,7 @@ impl Machine {
             Some(known) if self.links.get(known).is_some_and(|known| known.peer_run == Some(run)) => false,
             Some(known) => {
                 let at = self.challenge(cx, idx, known, run);
-                let Challenge { pongs, sent_ms, .. } = self.challenges[at];
+                let DuplicateIdCheck { pongs, sent_ms, .. } = self.challenges[at];
                 if self.links.get(known).is_some_and(|known| known.has_pongs(pongs)) {
                     self.reject_copy(cx, link, idx, at);
                     return true;
@@ -80,7 +80,7 @@ impl Machine {
         }
         self.ping_again(cx, link, idx, Heartbeat::Ping);
         let pongs = self.links.get(link).map_or(0, |link| link.pongs_after_replies());
-        self.challenges.push(Challenge { run, link, pongs, sent_ms: cx.now_ms, is_logged: false });
+        self.challenges.push(DuplicateIdCheck { run, link, pongs, sent_ms: cx.now_ms, is_logged: false });
         self.challenges.len() - 1
     }
 

@@ -12,9 +12,9 @@
 //! If the cause disappears, the candidate withdraws and notifies the voters.
 
 use super::node::{Node, NodeIdx};
-use super::reelection::Reelection;
-use super::send::Audience;
-use super::{Cx, Machine, MasterLink, Provenance, notice};
+use super::reelection::ReelectionReason;
+use super::send::PongRecipients;
+use super::{Cx, Machine, MasterLink, DatasetOrigin, notice};
 use crate::flags::NodeFlags;
 use crate::id::Epoch;
 use crate::wire::Header;
@@ -45,7 +45,7 @@ const RELOG_MS: i64 = 10_000;
 
 /// Why a node runs for election.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Cause {
+pub(super) enum ElectionCause {
     /// The master has the FAIL flag.
     Failed,
     /// The master's [process exited](super::process_end) at `at_ms`, and this replica is in sync.
@@ -55,7 +55,7 @@ pub(super) enum Cause {
     /// This replica is an [in-sync member](super::in_sync), and its master has stopped sending beats.
     Silent,
     /// This node is a master that needs re-election, because voters hold pledges for a candidate that has disappeared.
-    Opposed(Reelection),
+    Opposed(ReelectionReason),
     Manual,
 }
 
@@ -63,16 +63,16 @@ pub(super) enum Cause {
 #[derive(Default)]
 pub(crate) struct Election {
     /// `None` if there is no election.
-    cause: Option<Cause>,
+    cause: Option<ElectionCause>,
     /// The scheduled start time, which may be in the past.
     starts_ms: i64,
     /// The part of the delay that is due to other replicas of the same master.
-    turn_ms: i64,
+    rank_delay_ms: i64,
     /// Whether this election was already postponed for another replica of the same master.
     has_yielded: bool,
     phase: Phase,
     /// The most recent reason for not failing over, kept to limit repeated log lines.
-    obstacle: Option<Obstacle>,
+    obstacle: Option<FailoverBlocker>,
     logged_ms: i64,
 }
 
@@ -105,7 +105,7 @@ impl Election {
         *self = Election::default();
     }
 
-    pub(super) fn cause(&self) -> Option<Cause> {
+    pub(super) fn cause(&self) -> Option<ElectionCause> {
         self.cause
     }
 
@@ -165,23 +165,23 @@ impl Election {
 
 /// The reason why a replica does not replace its failed master.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Obstacle {
+enum FailoverBlocker {
     DataAge,
     WaitingDelay,
     Expired,
     WaitingVotes,
 }
 
-impl Obstacle {
+impl FailoverBlocker {
     const fn text(self) -> &'static str {
         match self {
-            Obstacle::DataAge => {
+            FailoverBlocker::DataAge => {
                 "Disconnected from master for longer than allowed. Its data is too old for \
                  cluster-replica-validity-factor."
             }
-            Obstacle::WaitingDelay => "Waiting the delay before I can start a new failover.",
-            Obstacle::Expired => "Failover attempt expired.",
-            Obstacle::WaitingVotes => "Waiting for votes, but majority still not reached.",
+            FailoverBlocker::WaitingDelay => "Waiting the delay before I can start a new failover.",
+            FailoverBlocker::Expired => "Failover attempt expired.",
+            FailoverBlocker::WaitingVotes => "Waiting for votes, but majority still not reached.",
         }
     }
 }
@@ -191,12 +191,12 @@ impl Machine {
     pub(super) fn advance_election(&mut self, cx: &mut Cx<'_>) {
         self.expire_manual_failover(cx);
         let Some((master, cause)) = self.master_to_replace(cx) else { return self.withdraw(cx) };
-        if cause == Cause::Failed && !self.data_is_fresh(cx.now_ms, master) {
-            return self.log_obstacle(cx, master, Obstacle::DataAge);
+        if cause == ElectionCause::Failed && !self.data_is_fresh(cx.now_ms, master) {
+            return self.log_obstacle(cx, master, FailoverBlocker::DataAge);
         }
         let timeout_ms = self.config.auth_timeout_ms();
         let pause_ms =
-            if matches!(cause, Cause::Silent | Cause::Opposed(_)) { MEMBER_PAUSE_MS } else { timeout_ms };
+            if matches!(cause, ElectionCause::Silent | ElectionCause::Opposed(_)) { MEMBER_PAUSE_MS } else { timeout_ms };
         if self.election.cause != Some(cause) || cx.now_ms - self.election.starts_ms > timeout_ms + pause_ms {
             self.schedule_election(cx, master, cause);
         }
@@ -217,9 +217,9 @@ impl Machine {
             self.retry_election(cx);
         }
         if age_ms < 0 {
-            self.log_obstacle(cx, master, Obstacle::WaitingDelay);
+            self.log_obstacle(cx, master, FailoverBlocker::WaitingDelay);
         } else if age_ms > timeout_ms {
-            self.log_obstacle(cx, master, Obstacle::Expired);
+            self.log_obstacle(cx, master, FailoverBlocker::Expired);
             let was_candidate = self.election.is_candidate();
             self.election.phase = Phase::Expired;
             if was_candidate && self.is_synchronous() {
@@ -230,7 +230,7 @@ impl Machine {
         } else if self.election.is_request_due(cx.now_ms) {
             self.request_votes(cx, master);
         } else {
-            self.log_obstacle(cx, master, Obstacle::WaitingVotes);
+            self.log_obstacle(cx, master, FailoverBlocker::WaitingVotes);
         }
     }
 
@@ -241,13 +241,13 @@ impl Machine {
     }
 
     /// Returns the master of this node's shard if there is a cause for an election.
-    fn master_to_replace(&self, cx: &Cx<'_>) -> Option<(NodeIdx, Cause)> {
+    fn master_to_replace(&self, cx: &Cx<'_>) -> Option<(NodeIdx, ElectionCause)> {
         if self.me().is_master() {
-            return self.needs_reelection(cx).map(|reason| (self.me, Cause::Opposed(reason)));
+            return self.needs_reelection(cx).map(|reason| (self.me, ElectionCause::Opposed(reason)));
         }
         let idx = self.me().master.filter(|_| self.me().is_replica())?;
         if self.manual.can_start() {
-            return Some((idx, Cause::Manual));
+            return Some((idx, ElectionCause::Manual));
         }
         // A master with no keys to serve is only replaced manually.
         let is_needed =
@@ -256,11 +256,11 @@ impl Machine {
             return None;
         }
         let is_member = self.is_electable_member();
-        if is_member == Some(true) && self.misses_only_master() {
-            return Some((idx, Cause::Silent));
+        if is_member == Some(true) && self.is_only_master_silent() {
+            return Some((idx, ElectionCause::Silent));
         }
         if self.nodes[idx].is_failed() && is_member != Some(false) {
-            return Some((idx, Cause::Failed));
+            return Some((idx, ElectionCause::Failed));
         }
         if is_member.is_some() {
             return None;
@@ -277,7 +277,7 @@ impl Machine {
         }
         let at_ms = self.master_ended_while_in_sync(cx, idx)?;
         (self.can_be_elected_early(idx) && !self.awaits_restart(cx, idx, at_ms))
-            .then_some((idx, Cause::Ended { at_ms }))
+            .then_some((idx, ElectionCause::Ended { at_ms }))
     }
 
     /// Whether this replica may replace its master without an operator's command.
@@ -312,30 +312,30 @@ impl Machine {
             // A master must save its newest in-sync set before sending it.
             self.todo.save_and_sync();
         }
-        self.broadcast_pong(cx, Audience::Everybody);
+        self.broadcast_pong(cx, PongRecipients::Everybody);
         self.send_set_to_voters(cx);
     }
 
     /// Whether this replica's data is recent enough for a failover (`cluster-replica-validity-factor`). One node
     /// timeout is subtracted, because the failure is detected only after this time.
     fn data_is_fresh(&self, now_ms: i64, master: NodeIdx) -> bool {
-        let is_best_left = self.replication.master_lost_data || self.has_lost_master_for_good(master);
-        if self.config.replica_validity_factor == 0 || is_best_left {
+        let has_newest_remaining_data = self.replication.master_lost_data || self.has_lost_master_for_good(master);
+        if self.config.replica_validity_factor == 0 || has_newest_remaining_data {
             return true;
         }
         let timeout_ms = self.config.node_timeout_ms;
         let age_ms = match (self.replication.master_link, self.replication.provenance) {
             (MasterLink::Up { last_interaction_ms: at_ms } | MasterLink::Down { since_ms: at_ms }, _)
-            | (MasterLink::Never, Provenance::Replica { until_ms: at_ms }) => now_ms - at_ms,
+            | (MasterLink::Never, DatasetOrigin::Replica { until_ms: at_ms }) => now_ms - at_ms,
             // A former master is eligible if its successor failed before Redis would even have failed over. Failure
             // detection can take an extra half of the node timeout.
-            (MasterLink::Never, Provenance::Master { until_ms }) => {
+            (MasterLink::Never, DatasetOrigin::Master { until_ms }) => {
                 let served_ms = self.nodes[master].reported_alive_ms.unwrap_or(now_ms) - until_ms;
                 return served_ms
                     <= timeout_ms.saturating_add(timeout_ms / 2).saturating_add(TIMES_DIFFER_MS);
             }
-            (MasterLink::Never, Provenance::Restored) => return true,
-            (MasterLink::Never, Provenance::Copy | Provenance::Foreign) => return false,
+            (MasterLink::Never, DatasetOrigin::Restored) => return true,
+            (MasterLink::Never, DatasetOrigin::Copy | DatasetOrigin::Foreign) => return false,
         };
         let age_ms = if age_ms > timeout_ms { age_ms - timeout_ms } else { age_ms };
         let limit_ms = timeout_ms.saturating_mul(self.config.replica_validity_factor);
@@ -371,7 +371,7 @@ impl Machine {
     }
 
     /// Returns the election delay that lets better-ranked replicas of `master` go first.
-    pub(super) fn turn_ms(&self, master: NodeIdx) -> i64 {
+    pub(super) fn rank_delay_ms(&self, master: NodeIdx) -> i64 {
         self.rank(master) as i64 * RANK_DELAY_MS + self.lost_ties(master) as i64 * TIE_DELAY_MS
     }
 
@@ -383,7 +383,7 @@ impl Machine {
         self.rivals(master).filter(wins_tie).filter(|node| !node.has(NodeFlags::FAILING)).count()
     }
 
-    fn schedule_election(&mut self, cx: &mut Cx<'_>, master: NodeIdx, cause: Cause) {
+    fn schedule_election(&mut self, cx: &mut Cx<'_>, master: NodeIdx, cause: ElectionCause) {
         let has_rivals = self.rivals(master).next().is_some();
         let exchange_ms = if has_rivals { EXCHANGE_DELAY_MS } else { 0 };
         let goes_first = |(_, node): &(NodeIdx, &Node)| {
@@ -391,17 +391,17 @@ impl Machine {
             node.is_voter() && is_absent && !node.replicas.is_empty() && node.id < self.nodes[master].id
         };
         let shards_ms = self.nodes.iter().filter(goes_first).count() as i64 * SHARD_DELAY_MS;
-        let turn_ms = self.turn_ms(master);
+        let rank_delay_ms = self.rank_delay_ms(master);
         let delay_ms = match cause {
-            Cause::Manual | Cause::Opposed(_) => 0,
-            Cause::Silent => self.member_turn_ms(master),
-            Cause::Failed => exchange_ms + shards_ms + turn_ms,
-            Cause::Ended { at_ms } => {
-                exchange_ms.max(at_ms + RESTART_DELAY_MS - cx.now_ms) + shards_ms + turn_ms
+            ElectionCause::Manual | ElectionCause::Opposed(_) => 0,
+            ElectionCause::Silent => self.member_delay_ms(master),
+            ElectionCause::Failed => exchange_ms + shards_ms + rank_delay_ms,
+            ElectionCause::Ended { at_ms } => {
+                exchange_ms.max(at_ms + RESTART_DELAY_MS - cx.now_ms) + shards_ms + rank_delay_ms
             }
         };
         self.election =
-            Election { cause: Some(cause), starts_ms: cx.now_ms + delay_ms, turn_ms, ..Election::default() };
+            Election { cause: Some(cause), starts_ms: cx.now_ms + delay_ms, rank_delay_ms, ..Election::default() };
         let rank = self.rank(master) + self.lost_ties(master);
         let offset = self.replication.repl_offset;
         notice(
@@ -409,19 +409,19 @@ impl Machine {
             format!("Start of election delayed for {delay_ms} milliseconds (rank #{rank}, offset {offset})."),
         );
         // The other replicas of this master compare this node's offset with their own.
-        self.broadcast_pong(cx, Audience::MyShard);
+        self.broadcast_pong(cx, PongRecipients::MyShard);
     }
 
     /// Extends the election delay if this replica's rank has worsened.
-    fn update_rank(&mut self, cx: &mut Cx<'_>, master: NodeIdx, cause: Cause) {
-        let added_ms = self.turn_ms(master) - self.election.turn_ms;
+    fn update_rank(&mut self, cx: &mut Cx<'_>, master: NodeIdx, cause: ElectionCause) {
+        let added_ms = self.rank_delay_ms(master) - self.election.rank_delay_ms;
         let has_started = !matches!(self.election.phase, Phase::Scheduled);
-        if has_started || matches!(cause, Cause::Manual | Cause::Silent | Cause::Opposed(_)) || added_ms <= 0
+        if has_started || matches!(cause, ElectionCause::Manual | ElectionCause::Silent | ElectionCause::Opposed(_)) || added_ms <= 0
         {
             return;
         }
         self.election.starts_ms += added_ms;
-        self.election.turn_ms += added_ms;
+        self.election.rank_delay_ms += added_ms;
         let rank = self.rank(master);
         notice(cx, format!("Replica rank updated to #{rank}, added {added_ms} milliseconds of delay."));
     }
@@ -500,7 +500,7 @@ impl Machine {
             "an epoch has gone back during an election"
         );
         debug_assert!(
-            election.cause.is_none_or(|cause| matches!(cause, Cause::Opposed(_)) == self.me().is_master()),
+            election.cause.is_none_or(|cause| matches!(cause, ElectionCause::Opposed(_)) == self.me().is_master()),
             "an election has outlasted the role of its candidate"
         );
     }
@@ -532,7 +532,7 @@ impl Machine {
         self.update_state(cx);
         self.todo.save_and_update();
         self.todo.save_and_sync();
-        self.broadcast_pong(cx, Audience::Everybody);
+        self.broadcast_pong(cx, PongRecipients::Everybody);
         self.renew_lease(cx);
         self.reset_manual_failover(cx);
     }
@@ -541,7 +541,7 @@ impl Machine {
     /// CLUSTER FAILOVER.
     fn failover_began_ms(&self, master: NodeIdx) -> Option<i64> {
         let ended_ms = match self.election.cause {
-            Some(Cause::Ended { at_ms }) => Some(at_ms),
+            Some(ElectionCause::Ended { at_ms }) => Some(at_ms),
             _ => None,
         };
         let unanswered_ms = Some(self.nodes[master].ping_sent_ms).filter(|&sent_ms| sent_ms > 0);
@@ -551,14 +551,14 @@ impl Machine {
 
     /// Logs why the master is not replaced, when the reason changes and every [`RELOG_MS`]. Logs nothing in the first
     /// seconds after the failure, because waiting is normal then.
-    fn log_obstacle(&mut self, cx: &mut Cx<'_>, master: NodeIdx, obstacle: Obstacle) {
+    fn log_obstacle(&mut self, cx: &mut Cx<'_>, master: NodeIdx, obstacle: FailoverBlocker) {
         if self.election.obstacle == Some(obstacle) && cx.now_ms - self.election.logged_ms < RELOG_MS {
             return;
         }
         self.election.obstacle = Some(obstacle);
         let master = &self.nodes[master];
         let since_ms = match self.election.cause {
-            Some(Cause::Ended { at_ms }) => Some(at_ms),
+            Some(ElectionCause::Ended { at_ms }) => Some(at_ms),
             _ => master.is_failed().then_some(master.fail_ms),
         };
         if since_ms.is_some_and(|since_ms| cx.now_ms - since_ms < self.config.node_timeout_ms + 5000) {
@@ -566,7 +566,7 @@ impl Machine {
         }
         self.election.logged_ms = cx.now_ms;
         notice(cx, format!("Currently unable to failover: {}", obstacle.text()));
-        if matches!(obstacle, Obstacle::Expired | Obstacle::WaitingVotes) {
+        if matches!(obstacle, FailoverBlocker::Expired | FailoverBlocker::WaitingVotes) {
             let votes = self.election.attempts().last().map_or(0, |attempt| attempt.voters.len());
             notice(
                 cx,

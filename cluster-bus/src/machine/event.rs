@@ -77,7 +77,7 @@ pub enum Event<'a> {
     Packet { link: LinkId, frame: &'a [u8] },
     /// The state of replication. Send it before each tick, and at each change of the offset while
     /// [`Machine::wants_polling`](super::Machine::wants_polling) returns true.
-    Replication(ReplicationFacts),
+    Replication(ReplicationStatus),
     /// The response to [`Action::PauseWrites`]: all running writes have finished, and `repl_offset` is final.
     WritesPaused { repl_offset: u64 },
     /// nodes.conf is on disk. `set_changes` is the value of [`Machine::set_changes`](super::Machine::set_changes) when
@@ -87,7 +87,7 @@ pub enum Event<'a> {
 
 /// The state of replication in the server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct ReplicationFacts {
+pub struct ReplicationStatus {
     /// The offset that a master has written, or that a replica has processed.
     pub repl_offset: u64,
     /// On a master: the offset up to which writes may have been acknowledged to clients.
@@ -106,7 +106,7 @@ pub struct ReplicationFacts {
     pub is_stopped_cache: bool,
     /// `appendfsync always`.
     pub syncs_each_write: bool,
-    pub provenance: Provenance,
+    pub provenance: DatasetOrigin,
     /// On a replica: when its link broke, writes had arrived that it has not applied.
     pub has_unapplied_writes: bool,
     /// On a replica: its link last ended with a clean shutdown of its master.
@@ -127,7 +127,7 @@ pub struct ReplicationFacts {
 
 /// Where a replica's dataset came from, relative to its current master. Times are Unix time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Provenance {
+pub enum DatasetOrigin {
     /// The dataset is unrelated to the master, or this node is a master.
     #[default]
     Foreign,

@@ -1,17 +1,17 @@
-//! Exchanges the nodes' [client-facing addresses](ForClients).
+//! Exchanges the nodes' [client-facing addresses](ClientFacingInfo).
 //!
 //! Redis 8 would misread the IPv4 extension as its internal secret, and a node can restart with different server
 //! software. These extensions are therefore sent only on links whose peer has identified itself as Valkey or Balas.
 
 use super::node::NodeIdx;
 use super::{Cx, LinkId, Machine};
-use crate::for_clients::ForClients;
+use crate::for_clients::ClientFacingInfo;
 use crate::id::NodeIp;
 use crate::wire::{Extension, Header, Heartbeat};
 
 impl Machine {
     /// Records which extensions a link's peer supports.
-    pub(super) fn note_fork(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &Header<'_>) {
+    pub(super) fn note_valkey_extensions(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &Header<'_>) {
         let Some(entry) = self.links.get_mut(link) else { return };
         let was_known = std::mem::replace(&mut entry.has_valkey_extensions, header.has_valkey_extensions());
         // The first ping was sent without these extensions, so the peer has cleared the values.
@@ -25,7 +25,7 @@ impl Machine {
         if !self.links.get(link).is_some_and(|link| link.has_valkey_extensions) {
             return Vec::new();
         }
-        let ForClients { ipv4, ipv6, tcp_port, tls_port, zone } = &self.me().for_clients;
+        let ClientFacingInfo { ipv4, ipv6, tcp_port, tls_port, zone } = &self.me().for_clients;
         let extensions = [
             (!ipv4.is_empty()).then_some(Extension::ClientIpv4(ipv4.as_str().as_bytes())),
             (!ipv6.is_empty()).then_some(Extension::ClientIpv6(ipv6.as_str().as_bytes())),
@@ -38,7 +38,7 @@ impl Machine {
 
     /// Stores the client-facing addresses and zone from a heartbeat.
     pub(super) fn process_for_clients(&mut self, sender: NodeIdx, extensions: &[Extension<'_>]) {
-        let mut announced = ForClients::default();
+        let mut announced = ClientFacingInfo::default();
         for extension in extensions {
             match extension {
                 Extension::ClientIpv4(ip) => announced.ipv4 = NodeIp::from_bytes(ip).unwrap_or_default(),

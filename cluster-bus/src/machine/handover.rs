@@ -9,7 +9,7 @@
 
 use super::election::EXCHANGE_DELAY_MS;
 use super::node::{Node, NodeIdx};
-use super::send::Audience;
+use super::send::PongRecipients;
 use super::{Cx, LinkId, Machine, MasterLink, notice};
 use crate::flags::NodeFlags;
 use crate::wire::ShortMessage;
@@ -41,7 +41,7 @@ pub enum HandoverProgress {
 ///  ▲────────┴─────────┴─────────────────┘ the shutdown is aborted
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-enum Departure {
+enum ShutdownStage {
     #[default]
     No,
     Leaving,
@@ -51,7 +51,7 @@ enum Departure {
 
 #[derive(Default)]
 pub(crate) struct Handover {
-    departure: Departure,
+    departure: ShutdownStage,
     /// On a master: when the handover began. `asked_ms` is the time of its latest request to the replicas.
     began_ms: Option<i64>,
     asked_ms: i64,
@@ -63,7 +63,7 @@ pub(crate) struct Handover {
 
 impl Handover {
     pub(super) fn is_leaving(&self) -> bool {
-        self.departure != Departure::No
+        self.departure != ShutdownStage::No
     }
 
     pub(super) fn is_requested(&self) -> bool {
@@ -73,10 +73,10 @@ impl Handover {
     /// Whether this master accepts an MFSTART. While it shuts down, it accepts only the first one.
     pub(super) fn accept_replica(&mut self) -> bool {
         let before = self.departure;
-        if before == Departure::Asked {
-            self.departure = Departure::Accepted;
+        if before == ShutdownStage::Asked {
+            self.departure = ShutdownStage::Accepted;
         }
-        before != Departure::Accepted
+        before != ShutdownStage::Accepted
     }
 
     /// Clears the state that relates to this node's former master.
@@ -88,7 +88,7 @@ impl Handover {
 impl Machine {
     /// Sets whether this node is shutting down. During a shutdown, it starts no automatic failover.
     pub fn set_leaving(&mut self, is_leaving: bool) {
-        self.handover.departure = if is_leaving { Departure::Leaving } else { Departure::No };
+        self.handover.departure = if is_leaving { ShutdownStage::Leaving } else { ShutdownStage::No };
         self.handover.began_ms = None;
     }
 
@@ -101,7 +101,7 @@ impl Machine {
         }
         let is_reachable = |idx: NodeIdx| idx == self.me || self.answered_links(idx).next().is_some();
         let voters = self.nodes.iter().filter(|(idx, node)| node.is_voter() && is_reachable(*idx)).count();
-        if self.handover.departure == Departure::Accepted {
+        if self.handover.departure == ShutdownStage::Accepted {
             let is_running = self.failover_replica().is_some_and(is_reachable) && voters >= self.quorum();
             return if is_running { HandoverProgress::Running } else { HandoverProgress::Impossible };
         }
@@ -117,8 +117,8 @@ impl Machine {
             let may_wait = self.may_have_successor() && cx.now_ms - began_ms < AWAIT_LINKS_MS;
             return if may_wait { HandoverProgress::Waiting } else { HandoverProgress::Impossible };
         }
-        if self.handover.departure == Departure::Leaving {
-            self.handover.departure = Departure::Asked;
+        if self.handover.departure == ShutdownStage::Leaving {
+            self.handover.departure = ShutdownStage::Asked;
             notice(cx, "Asking the replicas to take over before the shutdown.".to_owned());
         } else if cx.now_ms - self.handover.asked_ms < REQUEST_INTERVAL_MS {
             return HandoverProgress::Waiting;
@@ -180,10 +180,10 @@ impl Machine {
             return false;
         }
         if self.handover.loss_noticed_ms.is_none() {
-            self.broadcast_pong(cx, Audience::MyShard);
+            self.broadcast_pong(cx, PongRecipients::MyShard);
         }
         let noticed_ms = *self.handover.loss_noticed_ms.get_or_insert(cx.now_ms);
         let exchange_ms = if self.rivals(master).next().is_some() { EXCHANGE_DELAY_MS } else { 0 };
-        cx.now_ms - noticed_ms >= exchange_ms + self.turn_ms(master)
+        cx.now_ms - noticed_ms >= exchange_ms + self.rank_delay_ms(master)
     }
 }

@@ -20,7 +20,7 @@ impl Machine {
         extensions: &[Extension<'_>],
     ) {
         self.update_supported_extensions(sender, extensions);
-        self.note_fork(cx, link, header);
+        self.note_valkey_extensions(cx, link, header);
         if let Some(entry) = self.links.get_mut(link).filter(|_| kind == Heartbeat::Pong) {
             entry.note_pong();
         }

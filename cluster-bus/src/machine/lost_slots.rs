@@ -7,7 +7,7 @@
 //! **Invariant:** a master that may have been replaced deletes no keys until the other masters have confirmed its role.
 
 use super::node::NodeIdx;
-use super::send::Audience;
+use super::send::PongRecipients;
 use super::{Action, Cx, Machine};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
@@ -48,7 +48,7 @@ impl Machine {
         self.lost.slots.extend(slots);
         self.lost.restart_wait(cx.steady_ms);
         // Each node that knows another owner of the remaining slots answers with an UPDATE.
-        self.broadcast_pong(cx, Audience::Everybody);
+        self.broadcast_pong(cx, PongRecipients::Everybody);
     }
 
     /// Reclaims slots lost to another node of this shard, if this node still has their keys.
@@ -72,7 +72,7 @@ impl Machine {
         // An atomic import deletes old keys itself.
         let is_foreign = |slot: &Slot| {
             self.slots.owner(*slot) != master
-                && self.transfers.of_slot(*slot).is_none_or(|transfer| transfer.stage.is_of_source())
+                && self.transfers.of_slot(*slot).is_none_or(|transfer| transfer.stage.is_source_side())
         };
         let foreign = Vec::from_iter(lost.iter().filter(is_foreign));
         if self.me().is_replica() {

@@ -14,9 +14,9 @@
 //! only after the server confirms that all running writes have finished.
 
 use super::node::NodeIdx;
-use super::send::Audience;
+use super::send::PongRecipients;
 use super::{Action, CommandError, Cx, LogLevel, Machine, log, notice};
-use crate::in_sync::Stamp;
+use crate::in_sync::SetStamp;
 use crate::wire::{Header, Heartbeat};
 
 /// The options of CLUSTER FAILOVER.
@@ -46,7 +46,7 @@ pub(crate) struct ManualFailover {
     /// On the replica: the offset that it must process before the election.
     master_offset: Option<u64>,
     /// On the replica: the stamp of its in-sync set when it received `master_offset`.
-    stamp: Option<Stamp>,
+    stamp: Option<SetStamp>,
     /// On the replica: the election can start.
     can_start: bool,
 }
@@ -127,7 +127,7 @@ impl Machine {
         // An earlier election must not delay this one.
         self.election.forget();
         // A node that has just met this replica may not know its master yet, and would ignore its vote request.
-        self.broadcast_pong(cx, Audience::Everybody);
+        self.broadcast_pong(cx, PongRecipients::Everybody);
     }
 
     /// On the replica: asks the master to pause writes.

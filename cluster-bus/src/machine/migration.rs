@@ -66,7 +66,7 @@ impl Machine {
     pub(super) fn migrate_if_needed(&mut self, cx: &mut Cx<'_>, most: usize) {
         let Some(my_master) = self.me().master.filter(|_| self.state.ok) else { return };
         // If the master is unhealthy, this replica may be the only node with the latest writes.
-        if !self.is_master_well(my_master) {
+        if !self.is_master_healthy(my_master) {
             return;
         }
         if !self.can_be_spared(my_master) {
@@ -103,7 +103,7 @@ impl Machine {
     }
 
     /// Whether this replica is connected to its master, which has answered the last ping.
-    fn is_master_well(&self, master: NodeIdx) -> bool {
+    fn is_master_healthy(&self, master: NodeIdx) -> bool {
         let node = &self.nodes[master];
         let is_connected = matches!(self.replication.master_link, MasterLink::Up { .. });
         is_connected && node.ping_sent_ms == 0 && !node.has(NodeFlags::FAILING)

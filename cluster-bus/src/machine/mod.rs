@@ -69,7 +69,7 @@ mod vote;
 
 pub use config::Config;
 pub use error::{BumpOutcome, CommandError};
-pub use event::{Action, Cx, Event, LinkId, LogLevel, MasterLink, Provenance, ReplicationFacts};
+pub use event::{Action, Cx, Event, LinkId, LogLevel, MasterLink, DatasetOrigin, ReplicationStatus};
 pub use handover::HandoverProgress;
 pub use in_sync::{CommitRule, InSyncStatus, InSyncView};
 pub use manual::FailoverMode;
@@ -82,12 +82,12 @@ use crate::id::{Epoch, NodeId, NodeIp};
 use discovery::Discovery;
 use election::Election;
 use handover::Handover;
-use in_sync::InSync;
+use in_sync::InSyncState;
 use links::Links;
 use manual::ManualFailover;
 use node::{Node, NodeIdx, NodeTable};
-use obligations::Obligations;
-use open_slots::Announcements;
+use obligations::VoterObligations;
+use open_slots::PendingAnnouncements;
 use open_slots::MasterOpenSlots;
 use process_end::SyncEvidence;
 use slot_table::SlotTable;
@@ -110,23 +110,23 @@ pub struct Machine {
     current_epoch: Epoch,
     state: ClusterState,
     election: Election,
-    obligations: Obligations,
+    obligations: VoterObligations,
     manual: ManualFailover,
     handover: Handover,
     discovery: Discovery,
-    challenges: Vec<duplicates::Challenge>,
+    challenges: Vec<duplicates::DuplicateIdCheck>,
     /// Another process has the ID of this node, so this one takes no part in the cluster.
     is_duplicate: bool,
     master_open_slots: MasterOpenSlots,
     transfers: Transfers,
-    announcements: Announcements,
+    announcements: PendingAnnouncements,
     sync: SyncEvidence,
-    in_sync: InSync,
+    in_sync: InSyncState,
     /// This replica's master is in the same shard as its previous master.
     follows_successor: bool,
     /// Since when the master of another shard has had this master's shard ID, by the steady clock.
     shard_shared_since_ms: Option<i64>,
-    replication: ReplicationFacts,
+    replication: ReplicationStatus,
     /// The master and its address in the last [`Action::ReplicateFrom`].
     replicates_from: Option<(NodeId, NodeIp, u16)>,
     /// Forgotten nodes, each with the time until which gossip may not add it again.
@@ -145,12 +145,12 @@ pub struct Machine {
     writes_until_ms: i64,
     /// When the node timeout was last lowered, in monotonic time.
     leases_shortened_ms: i64,
-    todo: Todo,
+    todo: DeferredTasks,
 }
 
 /// Tasks for the end of the current call, so that each is done only once.
 #[derive(Clone, Copy, Default)]
-struct Todo {
+struct DeferredTasks {
     failover: bool,
     manual: bool,
     update_state: bool,
@@ -163,7 +163,7 @@ struct Todo {
     open_slots: bool,
 }
 
-impl Todo {
+impl DeferredTasks {
     fn save(&mut self) {
         self.save = true;
     }
@@ -220,7 +220,7 @@ impl Machine {
         }
         self.apply_config();
         if self.config.for_clients != before.for_clients {
-            self.broadcast_pong(cx, send::Audience::Everybody);
+            self.broadcast_pong(cx, send::PongRecipients::Everybody);
         }
         self.finish_call(cx, start);
     }
@@ -286,7 +286,7 @@ impl Machine {
         }
     }
 
-    fn set_replication(&mut self, cx: &mut Cx<'_>, facts: ReplicationFacts) {
+    fn set_replication(&mut self, cx: &mut Cx<'_>, facts: ReplicationStatus) {
         self.watch_replication_link(cx, &facts);
         // A master's startup delay begins when loading ends, even if the node is promoted much later.
         self.todo.update_state |= self.replication.is_starting && !facts.is_starting;
@@ -297,13 +297,13 @@ impl Machine {
             // The caller may have read the offset before the last write.
             self.replication.repl_offset = facts.repl_offset.max(before.repl_offset);
         }
-        if self.me().is_replica() && facts.provenance == Provenance::Foreign {
+        if self.me().is_replica() && facts.provenance == DatasetOrigin::Foreign {
             self.replication.repl_offset = 0;
         }
         self.note_dataset();
         if before.is_starting && !facts.is_starting {
             // The other nodes of the shard may be waiting for this offset.
-            self.broadcast_pong(cx, send::Audience::MyShard);
+            self.broadcast_pong(cx, send::PongRecipients::MyShard);
         }
         if self.wants_offsets() {
             self.todo.manual = true;

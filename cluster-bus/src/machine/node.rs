@@ -1,7 +1,7 @@
 //! What this node knows about each node of the cluster.
 
 use crate::flags::NodeFlags;
-use crate::for_clients::ForClients;
+use crate::for_clients::ClientFacingInfo;
 use crate::id::{Address, Epoch, NodeId, ShardId};
 use crate::machine::LinkId;
 use crate::machine::in_sync::PeerState;
@@ -30,7 +30,7 @@ pub(crate) enum SupportedExtensions {
 
 /// The protocol features that a node supports, according to its last message.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Abilities {
+pub(crate) struct Capabilities {
     /// The node's messages contain [`BalasFields`](crate::wire::BalasFields).
     pub is_balas: bool,
     /// The node runs Valkey 8 or later.
@@ -44,9 +44,9 @@ pub(crate) struct Abilities {
     pub knows_transfers: bool,
 }
 
-impl Abilities {
-    fn of(header: &Header<'_>) -> Abilities {
-        Abilities {
+impl Capabilities {
+    fn of(header: &Header<'_>) -> Capabilities {
+        Capabilities {
             is_balas: header.balas.is_some(),
             is_valkey: header.flags.any(NodeFlags::VALKEY),
             grants_leases: header.grants_leases,
@@ -91,7 +91,7 @@ pub(crate) struct Node {
     pub former_address: Address,
     pub hostname: String,
     pub human_nodename: String,
-    pub for_clients: ForClients,
+    pub for_clients: ClientFacingInfo,
     /// The outgoing link to the peer.
     pub link: Option<LinkId>,
     /// The incoming link from the peer.
@@ -99,7 +99,7 @@ pub(crate) struct Node {
     /// The masters that reported this node as failing, and when each did so last.
     pub fail_reports: Vec<(NodeIdx, i64)>,
     pub supported_extensions: SupportedExtensions,
-    pub abilities: Abilities,
+    pub abilities: Capabilities,
     /// The peer is loading its files at startup.
     is_starting: bool,
     /// The `currentEpoch` in its last message.
@@ -154,12 +154,12 @@ impl Node {
             former_address: Address::default(),
             hostname: String::new(),
             human_nodename: String::new(),
-            for_clients: ForClients::default(),
+            for_clients: ClientFacingInfo::default(),
             link: None,
             inbound: None,
             fail_reports: Vec::new(),
             supported_extensions: SupportedExtensions::default(),
-            abilities: Abilities::default(),
+            abilities: Capabilities::default(),
             is_starting: false,
             heard_epoch: Epoch(0),
             process: MasterProcess::default(),
@@ -178,7 +178,7 @@ impl Node {
     /// Marks the node as seen, and records the capabilities and status in its message header.
     pub(super) fn note_sender(&mut self, header: &Header<'_>) {
         self.seen_alive = true;
-        self.abilities = Abilities::of(header);
+        self.abilities = Capabilities::of(header);
         self.is_starting = header.balas.is_some_and(|fields| fields.is_starting);
         self.heard_epoch = header.current_epoch;
     }

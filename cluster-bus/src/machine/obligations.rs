@@ -13,7 +13,7 @@
 
 use super::node::NodeIdx;
 use crate::id::{Epoch, NodeId};
-use crate::in_sync::Pledge;
+use crate::in_sync::VotePledge;
 use crate::wire::Message;
 use std::collections::BTreeMap;
 
@@ -30,17 +30,17 @@ pub(crate) struct OpenVote {
 
 /// A vote request that has passed the role and slot checks.
 #[derive(Clone, Copy)]
-pub(crate) struct Request {
+pub(crate) struct VoteRequest {
     pub master: NodeIdx,
-    pub pledge: Pledge,
-    pub writer: OldWriter,
+    pub pledge: VotePledge,
+    pub writer: OldMasterStatus,
     /// How long the vote stays open.
     pub lasts_ms: i64,
 }
 
 /// Whether the master can still accept writes that the candidate lacks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum OldWriter {
+pub(crate) enum OldMasterStatus {
     /// In a manual failover or re-election, the master's state does not matter. The vote is immediate, and does not
     /// stay open.
     Irrelevant,
@@ -53,43 +53,43 @@ pub(crate) enum OldWriter {
 }
 
 /// Why a candidate gets no vote.
-pub(crate) struct Denial {
+pub(crate) struct VoteDenial {
     pub reason: String,
     /// A slot owner whose epoch is greater than the one in the candidate's request.
     pub newer_owner: Option<NodeIdx>,
 }
 
-impl Denial {
-    pub(super) fn new(reason: impl Into<String>) -> Denial {
-        Denial { reason: reason.into(), newer_owner: None }
+impl VoteDenial {
+    pub(super) fn new(reason: impl Into<String>) -> VoteDenial {
+        VoteDenial { reason: reason.into(), newer_owner: None }
     }
 }
 
-pub(crate) enum Decision {
+pub(crate) enum VoteDecision {
     /// The vote is recorded, and must be on disk before it is sent.
-    Grant(Request),
+    Grant(VoteRequest),
     Postpone,
-    Deny(Denial),
+    Deny(VoteDenial),
 }
 
 /// A voter's promises, open votes and pledges. All times are monotonic.
 #[derive(Default)]
-pub(crate) struct Obligations {
+pub(crate) struct VoterObligations {
     last_vote_epoch: Epoch,
     /// When the promise to each master expires.
     promises: BTreeMap<NodeIdx, i64>,
     open: Vec<OpenVote>,
-    pledges: Vec<Pledge>,
+    pledges: Vec<VotePledge>,
     /// For each candidate, when this process last voted for it.
     voted_ms: BTreeMap<NodeIdx, i64>,
     /// Postponed vote requests, as encoded messages.
     postponed: Vec<(NodeIdx, Box<[u8]>)>,
 }
 
-impl Obligations {
+impl VoterObligations {
     /// Restores the state saved in nodes.conf.
-    pub(super) fn restore(last_vote_epoch: Epoch, open: Vec<OpenVote>, pledges: Vec<Pledge>) -> Obligations {
-        Obligations { last_vote_epoch, open, pledges, ..Obligations::default() }
+    pub(super) fn restore(last_vote_epoch: Epoch, open: Vec<OpenVote>, pledges: Vec<VotePledge>) -> VoterObligations {
+        VoterObligations { last_vote_epoch, open, pledges, ..VoterObligations::default() }
     }
 
     /// Decides on a vote request from `candidate` in the current `epoch`. Discards any postponed request from the same
@@ -99,37 +99,37 @@ impl Obligations {
         now_ms: i64,
         epoch: Epoch,
         candidate: NodeIdx,
-        request: Result<Request, Denial>,
+        request: Result<VoteRequest, VoteDenial>,
         message: &[u8],
-    ) -> Decision {
+    ) -> VoteDecision {
         self.drop_request(candidate);
         if self.last_vote_epoch >= epoch {
-            return Decision::Deny(Denial::new(format!("already voted for epoch {epoch}")));
+            return VoteDecision::Deny(VoteDenial::new(format!("already voted for epoch {epoch}")));
         }
         let request = match request {
             Ok(request) => request,
-            Err(denial) => return Decision::Deny(denial),
+            Err(denial) => return VoteDecision::Deny(denial),
         };
         let master = request.master;
         let has_rival = self.open.iter().any(|vote| vote.master == master && vote.candidate != candidate);
         let must_wait = match request.writer {
-            OldWriter::Irrelevant => false,
-            OldWriter::Stopped => has_rival,
-            OldWriter::Leased => has_rival || self.has_promised(now_ms, master),
-            OldWriter::Stopping => true,
+            OldMasterStatus::Irrelevant => false,
+            OldMasterStatus::Stopped => has_rival,
+            OldMasterStatus::Leased => has_rival || self.has_promised(now_ms, master),
+            OldMasterStatus::Stopping => true,
         };
         if must_wait {
             self.postponed.push((candidate, message.into()));
-            return Decision::Postpone;
+            return VoteDecision::Postpone;
         }
-        if request.writer != OldWriter::Irrelevant {
+        if request.writer != OldMasterStatus::Irrelevant {
             self.open.retain(|vote| vote.candidate != candidate);
             self.open.push(OpenVote { candidate, master, epoch, until_ms: now_ms + request.lasts_ms });
         }
         self.last_vote_epoch = epoch;
         self.voted_ms.insert(candidate, now_ms);
         self.add_pledge(request.pledge);
-        Decision::Grant(request)
+        VoteDecision::Grant(request)
     }
 
     pub(super) fn last_vote_epoch(&self) -> Epoch {
@@ -192,12 +192,12 @@ impl Obligations {
         self.close_votes(|vote| vote.candidate == candidate && vote.epoch <= epoch)
     }
 
-    pub(super) fn pledges(&self) -> &[Pledge] {
+    pub(super) fn pledges(&self) -> &[VotePledge] {
         &self.pledges
     }
 
     /// Stores a pledge if it is the newest for its candidate. Returns whether it was stored.
-    pub(super) fn add_pledge(&mut self, pledge: Pledge) -> bool {
+    pub(super) fn add_pledge(&mut self, pledge: VotePledge) -> bool {
         self.pledges.retain(|old| old.candidate != pledge.candidate || old.epoch >= pledge.epoch);
         let is_new = self.pledges.iter().all(|old| old.candidate != pledge.candidate);
         self.pledges.extend(is_new.then_some(pledge));
@@ -215,7 +215,7 @@ impl Obligations {
     }
 
     /// Forgets the pledges that `is_over` selects, and returns whether there were any.
-    pub(super) fn end_pledges(&mut self, is_over: impl Fn(&Pledge) -> bool) -> bool {
+    pub(super) fn end_pledges(&mut self, is_over: impl Fn(&VotePledge) -> bool) -> bool {
         self.pledges.extract_if(.., |pledge| is_over(pledge)).count() > 0
     }
 

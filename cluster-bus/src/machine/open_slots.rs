@@ -6,7 +6,7 @@
 //! Valkey sends CLUSTER SETSLOT in the replication stream instead.
 
 use super::node::NodeIdx;
-use super::send::Audience;
+use super::send::PongRecipients;
 use super::{Cx, LinkId, Machine, notice};
 use crate::id::NodeId;
 use crate::wire::{Direction, Extension, Heartbeat};
@@ -41,7 +41,7 @@ const ANNOUNCEMENT_INTERVAL_MS: i64 = 3;
 
 /// Slot changes that have not been announced yet.
 #[derive(Default)]
-pub(super) struct Announcements {
+pub(super) struct PendingAnnouncements {
     /// This node has imported a slot.
     pub claims: bool,
     pub open_slots: bool,
@@ -56,13 +56,13 @@ impl Machine {
     }
 
     pub(super) fn announce_slots(&mut self, cx: &mut Cx<'_>) {
-        let Announcements { claims, open_slots, last_ms } = self.announcements;
+        let PendingAnnouncements { claims, open_slots, last_ms } = self.announcements;
         if !(claims || open_slots) || last_ms.is_some_and(|ms| cx.steady_ms - ms < ANNOUNCEMENT_INTERVAL_MS) {
             return;
         }
-        self.announcements = Announcements { claims: false, open_slots: false, last_ms: Some(cx.steady_ms) };
+        self.announcements = PendingAnnouncements { claims: false, open_slots: false, last_ms: Some(cx.steady_ms) };
         if claims {
-            self.broadcast_pong(cx, Audience::Everybody);
+            self.broadcast_pong(cx, PongRecipients::Everybody);
         }
         if open_slots {
             self.announce_open_slots(cx);

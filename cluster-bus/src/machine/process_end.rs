@@ -8,7 +8,7 @@
 //! in sync start its election before the node timeout, and releases a voter from its promise for such an election.
 
 use super::node::NodeIdx;
-use super::{Cx, LinkId, Machine, MasterLink, ReplicationFacts, notice};
+use super::{Cx, LinkId, Machine, MasterLink, ReplicationStatus, notice};
 use crate::wire::{Heartbeat, ShortMessage};
 use protocol::link::grace_period_ms;
 
@@ -144,7 +144,7 @@ impl Machine {
     }
 
     /// Notes when the replication link breaks. Requires: `facts` are not stored yet.
-    pub(super) fn watch_replication_link(&mut self, cx: &Cx<'_>, facts: &ReplicationFacts) {
+    pub(super) fn watch_replication_link(&mut self, cx: &Cx<'_>, facts: &ReplicationStatus) {
         match (self.replication.master_link, facts.master_link) {
             (MasterLink::Up { .. }, MasterLink::Down { .. }) => self.sync.link_lost_ms = Some(cx.now_ms),
             (_, MasterLink::Down { .. }) => {}

@@ -16,14 +16,14 @@
 //! requires one of these voters.
 
 use super::node::{Node, NodeIdx};
-use super::send::Audience;
+use super::send::PongRecipients;
 use super::vote::MEMBER_VOTE_MS;
 use super::{Cx, Machine};
-use crate::in_sync::Pledge;
+use crate::in_sync::VotePledge;
 
 /// Why a master needs a re-election: what it cannot do while voters are pledged to a candidate that has disappeared.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Reelection {
+pub(super) enum ReelectionReason {
     /// The voters refuse to store this master's in-sync sets.
     StoreSet,
     /// The votes of this master do not count in the elections of synchronous shards.
@@ -42,7 +42,7 @@ fn can_step_down(winner: &Node) -> bool {
 
 impl Machine {
     /// Returns the newest pledge against a master, if its candidate should have won by now.
-    pub(crate) fn overdue_pledge(&self, cx: &Cx<'_>, master: NodeIdx) -> Option<Pledge> {
+    pub(crate) fn overdue_pledge(&self, cx: &Cx<'_>, master: NodeIdx) -> Option<VotePledge> {
         let node = &self.nodes[master];
         let pledge = self.pledges_against(master, node.config_epoch).max_by_key(|pledge| pledge.epoch)?;
         let candidate = self.nodes.find(&pledge.candidate)?;
@@ -60,20 +60,20 @@ impl Machine {
     }
 
     /// Returns why this master must be re-elected, if it may win.
-    pub(super) fn needs_reelection(&self, cx: &Cx<'_>) -> Option<Reelection> {
+    pub(super) fn needs_reelection(&self, cx: &Cx<'_>) -> Option<ReelectionReason> {
         let reason = if self.is_synchronous_master() {
-            Reelection::StoreSet
+            ReelectionReason::StoreSet
         } else if self.needs_backing_as_voter() {
-            Reelection::Vote
+            ReelectionReason::Vote
         } else if self.lacks_only_a_lease(cx) {
-            Reelection::GetLease
+            ReelectionReason::GetLease
         } else {
             return None;
         };
         let epoch = self.me().config_epoch;
         let is_opposed = self.overdue_pledge(cx, self.me).is_some()
             || self.nodes.iter().any(|(_, node)| node.is_voter() && node.in_sync.overdue_epoch > epoch);
-        let concerns_sets = reason == Reelection::StoreSet || self.has_synchronous_shard();
+        let concerns_sets = reason == ReelectionReason::StoreSet || self.has_synchronous_shard();
         let may_win = is_opposed
             && !self.is_in_manual_failover()
             && !self.is_in_doubt()
@@ -131,6 +131,6 @@ impl Machine {
         self.propose_set_again();
         self.todo.save_and_update();
         self.todo.save_and_sync();
-        self.broadcast_pong(cx, Audience::Everybody);
+        self.broadcast_pong(cx, PongRecipients::Everybody);
     }
 }

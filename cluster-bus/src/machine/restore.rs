@@ -5,10 +5,10 @@ use super::in_sync::SILENCE_MS;
 use super::links::Links;
 use super::manual::ManualFailover;
 use super::node::{Node, NodeIdx, NodeTable};
-use super::obligations::{Obligations, OpenVote};
+use super::obligations::{VoterObligations, OpenVote};
 use super::slot_table::SlotTable;
 use super::state::ClusterState;
-use super::{Action, Config, Cx, Machine, ReplicationFacts, Stats, Todo, notice};
+use super::{Action, Config, Cx, Machine, ReplicationStatus, Stats, DeferredTasks, notice};
 use crate::flags::NodeFlags;
 use crate::id::{Epoch, NodeId, ShardId};
 use crate::nodes_conf::{NodeRecord, NodesConf};
@@ -65,7 +65,7 @@ impl Machine {
         machine.state.is_restarted_master = machine.me().is_voter();
         machine.state.size = machine.count_masters().0;
         machine.pfail_nodes = machine.nodes.iter().filter(|(_, node)| node.is_pfail()).count();
-        machine.todo = Todo::default();
+        machine.todo = DeferredTasks::default();
         machine.apply_config();
         notice(cx, format!("Node configuration loaded, I'm {}", machine.me().id));
         machine
@@ -84,7 +84,7 @@ impl Machine {
             current_epoch: Epoch(0),
             state: ClusterState::default(),
             election: Election::default(),
-            obligations: Obligations::default(),
+            obligations: VoterObligations::default(),
             manual: ManualFailover::default(),
             handover: Default::default(),
             discovery: Default::default(),
@@ -97,7 +97,7 @@ impl Machine {
             in_sync: Default::default(),
             follows_successor: false,
             shard_shared_since_ms: None,
-            replication: ReplicationFacts::default(),
+            replication: ReplicationStatus::default(),
             replicates_from: None,
             blacklist: BTreeMap::new(),
             stats: Stats::default(),
@@ -108,7 +108,7 @@ impl Machine {
             pfail_announcement_pending: false,
             writes_until_ms: i64::MIN,
             leases_shortened_ms: i64::MIN,
-            todo: Todo::default(),
+            todo: DeferredTasks::default(),
         }
     }
 
@@ -146,7 +146,7 @@ impl Machine {
             Some(OpenVote { candidate, master: self.nodes[candidate].master?, epoch, until_ms })
         };
         let open = conf.open_votes.iter().filter_map(open_vote).collect();
-        self.obligations = Obligations::restore(epoch, open, conf.pledges.clone());
+        self.obligations = VoterObligations::restore(epoch, open, conf.pledges.clone());
         if self.me().is_voter() {
             let until_ms = cx.steady_ms + self.config.promise_ms();
             for (idx, _) in self.nodes.iter() {

@@ -2,7 +2,7 @@
 
 use super::node::NodeIdx;
 use super::process_end::{MasterProcess, SyncEvidence};
-use super::{Action, Cx, Machine, ReplicationFacts, notice};
+use super::{Action, Cx, Machine, ReplicationStatus, notice};
 use crate::flags::NodeFlags;
 use crate::id::{Address, ShardId};
 
@@ -90,10 +90,10 @@ impl Machine {
     fn forget_master(&mut self, cx: &Cx<'_>, next: NodeIdx) {
         self.follows_successor = self.nodes[next].shard == self.me().shard;
         let repl_offset = if self.follows_successor { self.replication.repl_offset } else { 0 };
-        self.replication = ReplicationFacts {
+        self.replication = ReplicationStatus {
             repl_offset,
             is_starting: self.replication.is_starting,
-            ..ReplicationFacts::default()
+            ..ReplicationStatus::default()
         };
         self.sync = SyncEvidence::default();
         self.forget_watch(cx, next);

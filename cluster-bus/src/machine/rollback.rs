@@ -1,7 +1,7 @@
 //! Automatic and manual recovery for a shard whose nodes were started from outdated files.
 
 use super::node::NodeIdx;
-use super::send::Audience;
+use super::send::PongRecipients;
 use super::{Action, CommandError, Cx, LogLevel, Machine, log, notice};
 use crate::id::Epoch;
 use crate::wire::Header;
@@ -62,7 +62,7 @@ impl Machine {
         self.state.restart_as_master();
         self.in_sync.distrust_files();
         self.todo.save_and_sync();
-        self.broadcast_pong(cx, Audience::Everybody);
+        self.broadcast_pong(cx, PongRecipients::Everybody);
     }
 
     /// CLUSTER FAILOVER RECOVER: makes this node its shard's master without an election, regardless of its role, and

@@ -1,8 +1,8 @@
 //! Creation and sending of messages.
 
-use super::election::Cause;
+use super::election::ElectionCause;
 use super::node::{NodeIdx, SupportedExtensions};
-use super::{Action, Cx, LinkId, Machine, Provenance};
+use super::{Action, Cx, LinkId, Machine, DatasetOrigin};
 use crate::flags::NodeFlags;
 use crate::wire::{
     BalasFields, Body, Extension, Header, Heartbeat, Message, MessageFlags, MessageType, ShortMessage,
@@ -15,7 +15,7 @@ const USUAL_FLAGS: MessageFlags = MessageFlags { paused: false, force_ack: false
 
 /// The recipients of an unsolicited PONG.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Audience {
+pub(super) enum PongRecipients {
     Everybody,
     /// The other replicas in this node's shard.
     MyShard,
@@ -44,7 +44,7 @@ impl Machine {
                 priority: self.config.replica_priority,
                 endpoints,
                 is_candidate: self.election.is_candidate(),
-                is_early: matches!(self.election.cause(), Some(Cause::Ended { .. })),
+                is_early: matches!(self.election.cause(), Some(ElectionCause::Ended { .. })),
                 is_on_idle_link: false,
                 knows_idle_links: true,
                 knows_sets: true,
@@ -52,7 +52,7 @@ impl Machine {
                 knows_transfers: true,
                 is_starting: self.replication.is_starting,
                 is_rescuer: self.replication.master_lost_data
-                    && self.replication.provenance != Provenance::Restored,
+                    && self.replication.provenance != DatasetOrigin::Restored,
             }),
             bus_port: self.config.bus_port,
             flags: me.flags,
@@ -146,13 +146,13 @@ impl Machine {
     }
 
     /// Sends an unsolicited PONG, to announce a change immediately.
-    pub(super) fn broadcast_pong(&mut self, cx: &mut Cx<'_>, audience: Audience) {
+    pub(super) fn broadcast_pong(&mut self, cx: &mut Cx<'_>, audience: PongRecipients) {
         for idx in self.nodes.indices() {
             let node = &self.nodes[idx];
             let me = self.me();
             let is_in_my_shard = node.is_replica()
                 && node.master.is_some_and(|master| master == self.me || me.master == Some(master));
-            if idx == self.me || node.in_handshake() || (audience == Audience::MyShard && !is_in_my_shard) {
+            if idx == self.me || node.in_handshake() || (audience == PongRecipients::MyShard && !is_in_my_shard) {
                 continue;
             }
             if let Some(link) = self.link_to(idx) {

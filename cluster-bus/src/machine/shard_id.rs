@@ -6,7 +6,7 @@
 //! In-sync sets, pledges and migrations identify a shard by its ID. A master that shares its ID therefore takes a new one.
 
 use super::node::{Node, NodeIdx};
-use super::send::Audience;
+use super::send::PongRecipients;
 use super::{Cx, Machine, notice};
 use crate::id::ShardId;
 use crate::transfer::Transfer;
@@ -79,7 +79,7 @@ impl Machine {
                 cx,
                 format!("Another master has my shard ID. Moving myself to a new shard {}.", self.me().shard),
             );
-            self.broadcast_pong(cx, Audience::Everybody);
+            self.broadcast_pong(cx, PongRecipients::Everybody);
         }
     }
 }

@@ -19,7 +19,7 @@ pub(crate) struct SlotTable {
     /// The open slots inherited from the master that this node replaced.
     pub inherited: BTreeSet<Slot>,
     /// Slots that this node has recently imported.
-    pub imported: BTreeMap<Slot, Imported>,
+    pub imported: BTreeMap<Slot, ImportProtection>,
     /// Slots that their owner no longer claims. Clients are still redirected to it, but UPDATE messages do not contain
     /// these slots.
     pub unclaimed: SlotSet,
@@ -28,7 +28,7 @@ pub(crate) struct SlotTable {
 /// Protects a recently imported slot from its former owner's stale claims. See
 /// [`reclaim_imported_slots`](super::Machine::reclaim_imported_slots).
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Imported {
+pub(crate) struct ImportProtection {
     /// When the protection expires. By then, no message from before the migration is still in flight.
     pub until_ms: i64,
     /// How many more times this node may reclaim the slot.

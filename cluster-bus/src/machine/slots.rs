@@ -1,8 +1,8 @@
 //! The owners of slots, and how the claims of other nodes change them.
 
 use super::node::NodeIdx;
-use super::send::Audience;
-use super::slot_table::Imported;
+use super::send::PongRecipients;
+use super::slot_table::ImportProtection;
 use super::{Cx, LogLevel, Machine, log, notice};
 use crate::flags::NodeFlags;
 use crate::id::Epoch;
@@ -202,7 +202,7 @@ impl Machine {
             return false;
         }
         match self.slots.imported.get_mut(&slot) {
-            Some(Imported { until_ms, reclaims_left }) if cx.now_ms < *until_ms && *reclaims_left > 0 => {
+            Some(ImportProtection { until_ms, reclaims_left }) if cx.now_ms < *until_ms && *reclaims_left > 0 => {
                 *reclaims_left -= 1;
                 true
             }
@@ -225,7 +225,7 @@ impl Machine {
             let label = self.label(claimer);
             notice(cx, format!("configEpoch updated: node {label} claims slots just imported"));
         }
-        self.broadcast_pong(cx, Audience::Everybody);
+        self.broadcast_pong(cx, PongRecipients::Everybody);
         self.todo.save_and_update();
     }
 }

@@ -255,7 +255,7 @@ fn the_offset_is_sent_only_after_all_writes_have_ended() {
     cluster.tick(5);
     assert!(!cluster.machines[3].is_master(), "the replica has not processed the last 500 bytes");
     let facts =
-        ReplicationFacts { repl_offset: 500, provenance: Provenance::Copy, ..ReplicationFacts::default() };
+        ReplicationStatus { repl_offset: 500, provenance: DatasetOrigin::Copy, ..ReplicationStatus::default() };
     cluster.call(3, |m, cx| m.step(cx, Event::Replication(facts)));
     cluster.tick(5);
     assert!(cluster.machines[3].is_master() && !cluster.machines[0].is_master());
@@ -289,7 +289,7 @@ fn facts_from_before_the_pause_do_not_lower_the_paused_offset() {
     cluster.loses_heartbeats = true;
     cluster.call(0, |m, cx| m.step(cx, Event::WritesPaused { repl_offset: 500 }));
     cluster.loses_heartbeats = false;
-    let facts = ReplicationFacts { repl_offset: 470, ..ReplicationFacts::default() };
+    let facts = ReplicationStatus { repl_offset: 470, ..ReplicationStatus::default() };
     cluster.call(0, |m, cx| m.step(cx, Event::Replication(facts)));
     cluster.tick(1);
     assert!(cluster.logged(3, "Received replication offset for paused master manual failover: 500"));
@@ -663,7 +663,7 @@ fn elect_while_the_master_runs(failover_is_requested: bool) {
     cluster.replica_of(3, 0);
     assert!(cluster.machines[0].writes_until_ms() > cluster.now_ms);
     let master_link = MasterLink::Up { last_interaction_ms: cluster.now_ms };
-    let facts = ReplicationFacts { master_link, ..ReplicationFacts::default() };
+    let facts = ReplicationStatus { master_link, ..ReplicationStatus::default() };
     cluster.call(3, |m, cx| m.step(cx, Event::Replication(facts)));
     if failover_is_requested {
         cluster.call(3, |m, cx| m.failover(cx, FailoverMode::Graceful)).unwrap();
@@ -697,7 +697,7 @@ fn a_replica_stays_while_its_master_does_not_answer() {
     }
     let mut tick_with = |master_link| {
         for at in 2..5 {
-            let facts = ReplicationFacts { master_link, ..ReplicationFacts::default() };
+            let facts = ReplicationStatus { master_link, ..ReplicationStatus::default() };
             cluster.call(at, |m, cx| m.step(cx, Event::Replication(facts)));
         }
         cluster.tick(70);

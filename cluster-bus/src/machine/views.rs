@@ -4,9 +4,9 @@ use super::commands::lossy;
 use super::node::{Node, NodeIdx};
 use super::{CommandError, Failovers, LinkId, Machine, Stats, Summary};
 use crate::flags::NodeFlags;
-use crate::for_clients::{ClientKind, ForClients};
+use crate::for_clients::{ClientKind, ClientFacingInfo};
 use crate::id::{Address, Epoch, NodeId, ShardId};
-use crate::nodes_conf::LineFor;
+use crate::nodes_conf::NodeLineFormat;
 use crate::routing::{NO_OWNER, RouteNode, RoutingTable};
 use crate::wire::{Direction, MessageType};
 use protocol::Slot;
@@ -21,7 +21,7 @@ pub struct NodeView {
     pub shard: ShardId,
     pub address: Address,
     pub hostname: String,
-    pub for_clients: ForClients,
+    pub for_clients: ClientFacingInfo,
     pub flags: NodeFlags,
     pub master: Option<NodeId>,
     pub repl_offset: u64,
@@ -150,7 +150,7 @@ impl Machine {
             (record.migrating, record.importing) = (open(Direction::Migrating), open(Direction::Importing));
         }
         let mut line = String::new();
-        record.write_line(&mut line, LineFor::Client, client.uses_tls);
+        record.write_line(&mut line, NodeLineFormat::Client, client.uses_tls);
         line
     }
 

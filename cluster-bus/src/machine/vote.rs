@@ -2,9 +2,9 @@
 //! [obligations](super::obligations), then responds.
 
 use super::node::NodeIdx;
-use super::obligations::{Decision, Denial, OldWriter, OpenVote, Request};
+use super::obligations::{VoteDecision, VoteDenial, OldMasterStatus, OpenVote, VoteRequest};
 use super::{Cx, LogLevel, Machine, log, notice};
-use crate::in_sync::Pledge;
+use crate::in_sync::VotePledge;
 use crate::wire::{Header, Heartbeat, Message};
 use protocol::slot_set::bitmap_slots;
 
@@ -26,58 +26,58 @@ impl Machine {
         let epoch = self.current_epoch;
         let decision = if header.current_epoch < epoch {
             self.obligations.drop_request(candidate);
-            Decision::Deny(Denial::new(format!("reqEpoch ({}) < curEpoch({epoch})", header.current_epoch)))
+            VoteDecision::Deny(VoteDenial::new(format!("reqEpoch ({}) < curEpoch({epoch})", header.current_epoch)))
         } else {
             let checked =
                 self.check_vote(candidate, header).map(|master| self.request(cx, candidate, master, header));
             self.obligations.decide(cx.steady_ms, epoch, candidate, checked, request)
         };
         match decision {
-            Decision::Grant(Request { master, .. }) => {
+            VoteDecision::Grant(VoteRequest { master, .. }) => {
                 self.todo.save_and_sync();
-                self.hand_down_sets(cx, candidate, master);
+                self.send_sets_to_candidate(cx, candidate, master);
                 self.send_auth_ack(cx, candidate);
                 notice(cx, format!("Failover auth granted to {} for epoch {epoch}", self.label(candidate)));
             }
-            Decision::Postpone => {}
-            Decision::Deny(denial) => self.deny_vote(cx, candidate, header, denial),
+            VoteDecision::Postpone => {}
+            VoteDecision::Deny(denial) => self.deny_vote(cx, candidate, header, denial),
         }
     }
 
-    fn request(&self, cx: &Cx<'_>, candidate: NodeIdx, master: NodeIdx, header: &Header<'_>) -> Request {
+    fn request(&self, cx: &Cx<'_>, candidate: NodeIdx, master: NodeIdx, header: &Header<'_>) -> VoteRequest {
         let is_member = self.membership(master, candidate) == Some(true);
         let writer = if header.message_flags.force_ack || master == candidate {
-            OldWriter::Irrelevant
+            OldMasterStatus::Irrelevant
         } else if is_member || self.is_early_request(master, header) && self.has_surely_stopped(cx, master) {
-            OldWriter::Stopped
+            OldMasterStatus::Stopped
         } else if self.is_stock_master_stopping(cx, master) {
-            OldWriter::Stopping
+            OldMasterStatus::Stopping
         } else {
-            OldWriter::Leased
+            OldMasterStatus::Leased
         };
-        let pledge = Pledge {
+        let pledge = VotePledge {
             shard: self.nodes[master].shard,
             candidate: self.nodes[candidate].id,
             epoch: self.current_epoch,
         };
         let lasts_ms = if is_member { MEMBER_VOTE_MS } else { self.config.auth_timeout_ms() };
-        Request { master, pledge, writer, lasts_ms }
+        VoteRequest { master, pledge, writer, lasts_ms }
     }
 
     /// Returns the master that the candidate may replace. In a re-election, that is the candidate.
-    fn check_vote(&self, candidate: NodeIdx, header: &Header<'_>) -> Result<NodeIdx, Denial> {
+    fn check_vote(&self, candidate: NodeIdx, header: &Header<'_>) -> Result<NodeIdx, VoteDenial> {
         let node = &self.nodes[candidate];
         let master = match node.is_master() {
             true if header.master.is_none() && node.abilities.knows_reelection => candidate,
-            true => return Err(Denial::new("it is a master node")),
-            false => node.master.ok_or_else(|| Denial::new("I don't know its master"))?,
+            true => return Err(VoteDenial::new("it is a master node")),
+            false => node.master.ok_or_else(|| VoteDenial::new("I don't know its master"))?,
         };
         let is_up = !self.nodes[master].is_failed() && !self.is_early_request(master, header);
         match self.membership(master, candidate) {
             _ if header.message_flags.force_ack => {}
-            Some(false) => return Err(Denial::new("it is not in the in-sync set of its shard")),
+            Some(false) => return Err(VoteDenial::new("it is not in the in-sync set of its shard")),
             Some(true) if master != self.me || self.replication.is_starting => {}
-            _ if is_up && master != candidate => return Err(Denial::new("its master is up")),
+            _ if is_up && master != candidate => return Err(VoteDenial::new("its master is up")),
             _ => {}
         }
         for slot in bitmap_slots(header.slots).filter(|slot| !self.slots.is_unclaimed(*slot)) {
@@ -86,7 +86,7 @@ impl Machine {
             let requested = header.config_epoch;
             if epoch > requested {
                 let reason = format!("slot {slot} epoch ({epoch}) > reqEpoch ({requested})");
-                return Err(Denial { reason, newer_owner: Some(owner) });
+                return Err(VoteDenial { reason, newer_owner: Some(owner) });
             }
         }
         Ok(master)
@@ -102,7 +102,7 @@ impl Machine {
 
     /// Logs a denial. If the candidate's epochs are outdated, sends it the current ones, so that it can retry
     /// immediately.
-    fn deny_vote(&mut self, cx: &mut Cx<'_>, candidate: NodeIdx, header: &Header<'_>, denial: Denial) {
+    fn deny_vote(&mut self, cx: &mut Cx<'_>, candidate: NodeIdx, header: &Header<'_>, denial: VoteDenial) {
         let text = format!("Failover auth denied to {}: {}", self.label(candidate), denial.reason);
         log(cx, LogLevel::Warning, text);
         self.send_set(cx, candidate, self.nodes[candidate].master.unwrap_or(candidate));

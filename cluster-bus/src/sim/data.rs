@@ -4,7 +4,7 @@ use super::net::Host;
 use super::parcels::{PARCELS, Route};
 use super::stream::Streams;
 use super::world::World;
-use crate::{MasterLink, NodeId, NodeIp, Provenance, ReplicationFacts};
+use crate::{MasterLink, NodeId, NodeIp, DatasetOrigin, ReplicationStatus};
 use protocol::lineage::{Lineage, Term};
 use std::ops::Range;
 
@@ -25,7 +25,7 @@ pub(super) struct Server {
     lineage: Lineage,
     /// The master whose data this is a copy of, or the one that this master has replaced.
     source: Option<NodeId>,
-    provenance: Provenance,
+    provenance: DatasetOrigin,
     /// When this master last heard from its predecessor, and when it last accepted a write.
     replaced_ms: Option<i64>,
     served_ms: Option<i64>,
@@ -57,7 +57,7 @@ impl Server {
         let keeps_source =
             if is_master { is_empty && old.replaced_ms.is_some_and(is_new) } else { !is_empty };
         let served_ms = old.served_ms;
-        let provenance = served_ms.map_or(Provenance::Copy, |until_ms| Provenance::Master { until_ms });
+        let provenance = served_ms.map_or(DatasetOrigin::Copy, |until_ms| DatasetOrigin::Master { until_ms });
         let (source, replaced_ms) = (old.source.filter(|_| keeps_source), old.replaced_ms);
         *self = Server {
             lineage,
@@ -93,8 +93,8 @@ impl Server {
                 self.source = Some(master);
             }
             self.provenance = match (self.last_linked_ms(), self.served_ms) {
-                (Some(until_ms), _) => Provenance::Replica { until_ms },
-                (None, Some(until_ms)) => Provenance::Master { until_ms },
+                (Some(until_ms), _) => DatasetOrigin::Replica { until_ms },
+                (None, Some(until_ms)) => DatasetOrigin::Master { until_ms },
                 (None, None) => self.provenance,
             };
             (self.link, self.master_lost_data) = (MasterLink::Never, false);
@@ -109,7 +109,7 @@ impl Server {
         self.promoted_at = self.offset();
         (self.replaced_ms, self.served_ms) = (self.last_linked_ms(), None);
         self.provenance =
-            self.replaced_ms.map_or(self.provenance, |until_ms| Provenance::Replica { until_ms });
+            self.replaced_ms.map_or(self.provenance, |until_ms| DatasetOrigin::Replica { until_ms });
         (self.follows, self.link, self.master_lost_data) = (None, MasterLink::Never, false);
     }
 
@@ -149,26 +149,26 @@ impl Server {
 
 impl World {
     /// Returns what the server of a host tells its state machine.
-    pub(super) fn facts(&self, host: Host) -> ReplicationFacts {
+    pub(super) fn facts(&self, host: Host) -> ReplicationStatus {
         let server = &self.nodes[host].server;
         let may_lack_data =
             server.follows.is_none() && server.lineage.is_provisional() && server.writes.is_empty();
         let is_replacing_data = server.streams.full_sync_ms.is_some();
-        ReplicationFacts {
+        ReplicationStatus {
             repl_offset: if is_replacing_data { 0 } else { server.offset() },
             acknowledged_offset: server.offset(),
             master_link: server.link,
             connected_replicas: self.linked_replicas(host).len(),
             may_lack_data,
             predecessor: server.source.filter(|_| may_lack_data).map(|id| (id, server.promoted_at)),
-            provenance: if server.has_history() { server.provenance } else { Provenance::Foreign },
+            provenance: if server.has_history() { server.provenance } else { DatasetOrigin::Foreign },
             master_lost_data: server.master_lost_data,
             syncs_each_write: self.config.syncs_each_write,
             is_replacing_data,
             is_applying: self.is_busy(host),
             has_intact_files: server.has_intact_files(),
             has_written: server.has_written,
-            ..ReplicationFacts::default()
+            ..ReplicationStatus::default()
         }
     }
 
@@ -263,7 +263,7 @@ impl World {
         server.writes.truncate(writes.start);
         server.writes.extend(missing);
         lineage.settle();
-        (server.lineage, server.provenance, server.served_ms) = (lineage, Provenance::Copy, None);
+        (server.lineage, server.provenance, server.served_ms) = (lineage, DatasetOrigin::Copy, None);
         (server.source, server.master_lost_data) = (Some(id), false);
         server.link = MasterLink::Up { last_interaction_ms: self.now_ms };
     }

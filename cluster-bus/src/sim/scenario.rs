@@ -10,7 +10,7 @@ use super::synchronous::{self, FAULT_MAX_MS};
 use super::world::{HostState, SYNC_MS, World, WorldConfig};
 use super::writes::OperatorChanges;
 use crate::{
-    Address, CommandError, Cx, Epoch, FailoverMode, LineFor, Machine, NodeFlags, NodeId, NodeRecord,
+    Address, CommandError, Cx, Epoch, FailoverMode, NodeLineFormat, Machine, NodeFlags, NodeId, NodeRecord,
     NodesConf, ShardId, SlotSet,
 };
 use protocol::{SLOT_COUNT, Slot};
@@ -391,7 +391,7 @@ impl<'a> Run<'a> {
             text.extend(conf.transfers.iter().map(|transfer| format!("  transfer {transfer}\n")));
             for record in conf.nodes {
                 text.push_str("  ");
-                record.write_line(&mut text, LineFor::Client, false);
+                record.write_line(&mut text, NodeLineFormat::Client, false);
                 text.push('\n');
             }
         }

@@ -9,7 +9,7 @@
 use super::net::Host;
 use super::parcels::Reply;
 use super::world::World;
-use crate::{MasterLink, Round};
+use crate::{MasterLink, ReviewRound};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The longest time that a full sync takes.
@@ -81,7 +81,7 @@ impl World {
                     Some((self.nodes[*replica].id, super::data::offset_of((*acked)?)))
                 })
                 .collect();
-            let round = Round {
+            let round = ReviewRound {
                 now_ms: self.steady_ms(host),
                 log_end: offset,
                 asked_offset: offset,
@@ -122,7 +122,7 @@ impl World {
             && self.rng.u8(..8) > 0;
         if can_continue {
             self.nodes[host].server.link = MasterLink::Up { last_interaction_ms: self.now_ms };
-        } else if self.machine(source).is_some_and(|machine| machine.must_spare(&replica_id))
+        } else if self.machine(source).is_some_and(|machine| machine.must_refuse_full_sync(&replica_id))
             || self.machine(host).is_some_and(|machine| machine.must_keep_data())
         {
             return;

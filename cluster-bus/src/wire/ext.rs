@@ -7,7 +7,7 @@
 use super::header::id_at;
 use super::{Header, WireError, u16_at, u32_at, u64_at};
 use crate::id::{Epoch, ID_LEN, MigrationId, NodeId, ShardId};
-use crate::in_sync::{InSyncSet, Pledge, Stamp};
+use crate::in_sync::{InSyncSet, VotePledge, SetStamp};
 use crate::transfer::{Stage, Transfer};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
@@ -71,12 +71,12 @@ pub enum Extension<'a> {
     /// The newest in-sync set that the sender knows for a shard.
     KnownSet(InSyncSet),
     /// One of the sender's pledges (votes that still bind it), which a candidate inherits along with the sender's vote.
-    Pledge(Pledge),
+    VotePledge(VotePledge),
     /// Reports that the sender voted to replace the receiver, and that the candidate should have won by now.
-    Overdue(Pledge),
+    Overdue(VotePledge),
     /// A voter's response. `stored` identifies the proposal that it saved, and is `None` if this accompanies a vote.
     /// `backs` lists the masters that it recognizes as current voters, with their epochs.
-    Answer { stored: Option<Stamp>, backs: Vec<(NodeId, Epoch)> },
+    Answer { stored: Option<SetStamp>, backs: Vec<(NodeId, Epoch)> },
     /// One of the shard's atomic migrations, sent by the master to a replica, or echoed back as confirmation.
     Transfer(Transfer),
     /// The sender's stage in an atomic migration, sent to the master on the other side.
@@ -131,7 +131,7 @@ impl<'a> Extension<'a> {
             }
             PROPOSAL => Extension::Proposal(set_at(inside, at + HEAD_LEN)?),
             KNOWN_SET => Extension::KnownSet(set_at(inside, at + HEAD_LEN)?),
-            PLEDGE => Extension::Pledge(pledge_at(inside, at + HEAD_LEN)?),
+            PLEDGE => Extension::VotePledge(pledge_at(inside, at + HEAD_LEN)?),
             OVERDUE => Extension::Overdue(pledge_at(inside, at + HEAD_LEN)?),
             ANSWER => Extension::Answer {
                 stored: Some(stamp_at(inside, at + HEAD_LEN)?).filter(|stamp| stamp.version > 0),
@@ -176,7 +176,7 @@ impl<'a> Extension<'a> {
             }
             Extension::Proposal(set) => encode_set(PROPOSAL, set, out),
             Extension::KnownSet(set) => encode_set(KNOWN_SET, set, out),
-            Extension::Pledge(pledge) => encode_pledge(PLEDGE, pledge, out),
+            Extension::VotePledge(pledge) => encode_pledge(PLEDGE, pledge, out),
             Extension::Overdue(pledge) => encode_pledge(OVERDUE, pledge, out),
             Extension::Answer { stored, backs } => {
                 let backs: Vec<u8> = backs
@@ -196,8 +196,8 @@ fn shard_at(bytes: &[u8], at: usize) -> Result<ShardId, WireError> {
     bytes.get(at..at + ID_LEN).and_then(ShardId::parse).ok_or(WireError::BadNodeId { at })
 }
 
-fn stamp_at(bytes: &[u8], at: usize) -> Result<Stamp, WireError> {
-    Ok(Stamp { epoch: Epoch(u64_at(bytes, at)?), version: u64_at(bytes, at + 8)? })
+fn stamp_at(bytes: &[u8], at: usize) -> Result<SetStamp, WireError> {
+    Ok(SetStamp { epoch: Epoch(u64_at(bytes, at)?), version: u64_at(bytes, at + 8)? })
 }
 
 /// Reads IDs up to the end of the extension.
@@ -215,7 +215,7 @@ fn set_at(bytes: &[u8], at: usize) -> Result<InSyncSet, WireError> {
     })
 }
 
-fn stamp_bytes(stamp: Stamp) -> Vec<u8> {
+fn stamp_bytes(stamp: SetStamp) -> Vec<u8> {
     [stamp.epoch.0.to_be_bytes(), stamp.version.to_be_bytes()].concat()
 }
 
@@ -225,15 +225,15 @@ fn encode_set(extension_type: u16, set: &InSyncSet, out: &mut Vec<u8>) {
     encode_one(extension_type, &[set.shard.as_bytes(), &stamp_bytes(set.stamp), &count, &members], out);
 }
 
-fn pledge_at(bytes: &[u8], at: usize) -> Result<Pledge, WireError> {
-    Ok(Pledge {
+fn pledge_at(bytes: &[u8], at: usize) -> Result<VotePledge, WireError> {
+    Ok(VotePledge {
         shard: shard_at(bytes, at)?,
         candidate: id_at(bytes, at + ID_LEN)?,
         epoch: Epoch(u64_at(bytes, at + 2 * ID_LEN)?),
     })
 }
 
-fn encode_pledge(extension_type: u16, Pledge { shard, candidate, epoch }: &Pledge, out: &mut Vec<u8>) {
+fn encode_pledge(extension_type: u16, VotePledge { shard, candidate, epoch }: &VotePledge, out: &mut Vec<u8>) {
     encode_one(extension_type, &[shard.as_bytes(), candidate.as_bytes(), &epoch.0.to_be_bytes()], out);
 }
 

@@ -48,7 +48,7 @@ const HAS_BALAS_FIELDS: u16 = 0xba1a;
 
 /// The part of the header that rarely changes between consecutive messages. It excludes the length, type, epochs and
 /// replication offset.
-pub const STEADY_HEADER: std::ops::Range<usize> = SENDER..HEADER_LEN;
+pub const SHARED_HEADER: std::ops::Range<usize> = SENDER..HEADER_LEN;
 
 /// Returns a frame's numeric message type, without validating it.
 pub fn raw_type(frame: &[u8]) -> Option<u16> {

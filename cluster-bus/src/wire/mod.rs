@@ -21,7 +21,7 @@ pub use error::WireError;
 pub use ext::{Direction, Extension};
 pub use frame::{DEFAULT_MAX_FRAME_BYTES, Deframer, frame_len};
 pub use gossip::{GOSSIP_LEN, Gossip};
-pub use header::{BalasFields, HEADER_LEN, Header, MessageFlags, STEADY_HEADER, raw_sender, raw_type};
+pub use header::{BalasFields, HEADER_LEN, Header, MessageFlags, SHARED_HEADER, raw_sender, raw_type};
 pub use short::ShortMessage;
 
 use std::fmt;

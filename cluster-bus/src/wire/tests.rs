@@ -1,7 +1,7 @@
 use super::*;
 use crate::flags::NodeFlags;
 use crate::id::{Epoch, NodeId, NodeIp, ShardId};
-use crate::in_sync::{InSyncSet, Pledge, Stamp};
+use crate::in_sync::{InSyncSet, VotePledge, SetStamp};
 use proptest::prelude::*;
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
@@ -76,8 +76,8 @@ fn shard_id() -> impl Strategy<Value = ShardId> {
 }
 
 /// Versions begin with 1.
-fn stamp() -> impl Strategy<Value = Stamp> {
-    (any::<u64>(), 1..=u64::MAX).prop_map(|(epoch, version)| Stamp { epoch: Epoch(epoch), version })
+fn stamp() -> impl Strategy<Value = SetStamp> {
+    (any::<u64>(), 1..=u64::MAX).prop_map(|(epoch, version)| SetStamp { epoch: Epoch(epoch), version })
 }
 
 prop_compose! {
@@ -110,7 +110,7 @@ fn extension() -> impl Strategy<Value = Extension<'static>> {
         in_sync_set().prop_map(Extension::Proposal),
         in_sync_set().prop_map(Extension::KnownSet),
         (shard_id(), node_id(), any::<u64>().prop_map(Epoch))
-            .prop_map(|(shard, candidate, epoch)| Extension::Pledge(Pledge { shard, candidate, epoch })),
+            .prop_map(|(shard, candidate, epoch)| Extension::VotePledge(VotePledge { shard, candidate, epoch })),
         (
             proptest::option::of(stamp()),
             proptest::collection::vec((node_id(), any::<u64>().prop_map(Epoch)), 0..5)

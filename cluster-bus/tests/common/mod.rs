@@ -3,7 +3,7 @@
 
 use balas_cluster_bus::wire::Deframer;
 use balas_cluster_bus::{
-    Action, Config, Cx, Event, LinkId, Machine, MasterLink, NodeIp, Provenance, ReplicationFacts,
+    Action, Config, Cx, Event, LinkId, Machine, MasterLink, NodeIp, DatasetOrigin, ReplicationStatus,
 };
 use balas_tests::server::{Kind, Server, free_port};
 use protocol::link::Endpoints;
@@ -43,7 +43,7 @@ pub(crate) struct SocketNode {
     pub machine: Machine,
     pub port: u16,
     pub rng: fastrand::Rng,
-    pub facts: ReplicationFacts,
+    pub facts: ReplicationStatus,
     /// All actions except those for connections and messages.
     pub actions: Vec<Action>,
     /// All received messages.
@@ -70,7 +70,7 @@ impl SocketNode {
             machine,
             port,
             rng,
-            facts: ReplicationFacts::default(),
+            facts: ReplicationStatus::default(),
             actions: out,
             frames: Vec::new(),
             listener,
@@ -113,7 +113,7 @@ impl SocketNode {
             }
             Action::ReplicateFrom { .. } => {
                 self.facts.master_link = MasterLink::Up { last_interaction_ms: now_ms() };
-                self.facts.provenance = Provenance::Copy;
+                self.facts.provenance = DatasetOrigin::Copy;
                 self.actions.push(action);
             }
             other => self.actions.push(other),

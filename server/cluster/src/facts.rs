@@ -1,20 +1,20 @@
 //! Collects the replication and dataset status for the bus state machine.
 
 use crate::Cluster;
-use cluster_bus::{NodeId, ReplicationFacts};
+use cluster_bus::{NodeId, ReplicationStatus};
 use replication::LinkState;
 use std::sync::atomic::Ordering;
 
 impl Cluster {
     /// Returns the replication state, which elections depend on.
-    pub(crate) fn facts(&self) -> ReplicationFacts {
+    pub(crate) fn facts(&self) -> ReplicationStatus {
         // Read this first, because the other values are valid only after startup.
         let is_starting = self.is_starting.load(Ordering::Acquire);
         let replication = &self.replication;
         let standing = replication.standing();
         // As in Redis, clients are not sent to a replica whose data is being replaced.
         let is_syncing = replication.is_replica() && replication.link_state() == LinkState::Sync;
-        ReplicationFacts {
+        ReplicationStatus {
             repl_offset: if is_syncing { 0 } else { self.data.log().end() },
             acknowledged_offset: replication.sent_offset(),
             master_link: replication.master_link(),

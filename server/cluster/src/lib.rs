@@ -41,7 +41,7 @@ use apply::{Apply, Decisions};
 use arc_swap::ArcSwap;
 use bus::Task;
 use cluster_bus::{
-    Action, Config as BusConfig, Cx as BusCx, Event, ForClients, LinkId, LogLevel, Machine, NodeId, NodeIp,
+    Action, Config as BusConfig, Cx as BusCx, Event, ClientFacingInfo, LinkId, LogLevel, Machine, NodeId, NodeIp,
     NodesConf, Seed,
 };
 use conf_file::ConfFile;
@@ -394,7 +394,7 @@ fn bus_config(settings: &Settings, bus_port: u16) -> BusConfig {
         tls_replication: settings.tls.replication,
         hostname: settings.cluster_announce_hostname.clone(),
         human_nodename: settings.cluster_announce_human_nodename.clone(),
-        for_clients: ForClients {
+        for_clients: ClientFacingInfo {
             ipv4: NodeIp::new(&settings.cluster_announce_client_ipv4).unwrap_or_default(),
             ipv6: NodeIp::new(&settings.cluster_announce_client_ipv6).unwrap_or_default(),
             tcp_port: settings.cluster_announce_client_port,

@@ -5,7 +5,7 @@
 //! | to be sent, per link | [`send_limit_bytes`] | the link is closed, and its messages are lost |
 //! | received, per link | [`RECEIVED_BYTES_MAX`], or one message | the socket is not read |
 
-use cluster_bus::wire::{MessageType, STEADY_HEADER, raw_type};
+use cluster_bus::wire::{MessageType, SHARED_HEADER, raw_type};
 use config::Config;
 use os::work_memory::{BUS, Charge};
 use std::sync::{Arc, Weak};
@@ -35,7 +35,7 @@ pub(crate) struct Outgoing {
     _memory: Charge,
 }
 
-/// The [`STEADY_HEADER`] bytes that consecutive Pub/Sub messages share. They make up most of a small message.
+/// The [`SHARED_HEADER`] bytes that consecutive Pub/Sub messages share. They make up most of a small message.
 struct SteadyHeader {
     bytes: Box<[u8]>,
     _memory: Charge,
@@ -55,7 +55,7 @@ impl Outgoing {
     /// Returns the frame as slices to be sent in order.
     pub(crate) fn parts(&self) -> [&[u8]; 3] {
         let Some(steady) = &self.steady else { return [&self.own, &[], &[]] };
-        let (before, after) = self.own.split_at(STEADY_HEADER.start);
+        let (before, after) = self.own.split_at(SHARED_HEADER.start);
         [before, &steady.bytes, after]
     }
 }
@@ -73,13 +73,13 @@ impl Compactor {
         if !is_published || frame.len() > COMPACTED_BYTES_MAX {
             return Outgoing::new(frame.clone(), None);
         }
-        let bytes = &frame[STEADY_HEADER];
+        let bytes = &frame[SHARED_HEADER];
         let steady = self.last_header.upgrade().filter(|last| *last.bytes == *bytes).unwrap_or_else(|| {
             let _memory = BUS.charge_blocks([bytes.len(), ARC_BYTES + size_of::<SteadyHeader>()]);
             Arc::new(SteadyHeader { bytes: bytes.into(), _memory })
         });
         self.last_header = Arc::downgrade(&steady);
-        let own = [&frame[..STEADY_HEADER.start], &frame[STEADY_HEADER.end..]].concat();
+        let own = [&frame[..SHARED_HEADER.start], &frame[SHARED_HEADER.end..]].concat();
         Outgoing::new(own.into(), Some(steady))
     }
 }

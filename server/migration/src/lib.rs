@@ -241,7 +241,7 @@ impl Migrations {
             self.cluster.view(|machine| machine.transfers().cloned().collect());
         inherited.retain(|transfer| !running.contains(&transfer.name));
         for Transfer { name, stage, peer, slots, .. } in inherited {
-            let (operation, nodes) = match stage.is_of_source() {
+            let (operation, nodes) = match stage.is_source_side() {
                 true => (Operation::Export, (self.own_id(), peer)),
                 false => (Operation::Import, (peer, self.own_id())),
             };

@@ -9,7 +9,7 @@
 //! In a cluster, the bus state machine decides which replicas to wait for. A standalone master decides by itself.
 
 use crate::Replication;
-use cluster_bus::{Peer, Roster, RosterChange, Round};
+use cluster_bus::{RosterReplica, ReplicaRoster, RosterChange, ReviewRound};
 use config::ReplicationMode;
 use os::{clock, log};
 use parking_lot::Mutex;
@@ -32,10 +32,10 @@ pub struct CommitRule {
 }
 
 #[derive(Default)]
-pub(crate) struct InSync {
+pub(crate) struct InSyncState {
     rule: Mutex<Option<CommitRule>>,
     /// The in-sync replicas of a synchronous master outside a cluster.
-    roster: Mutex<Option<Roster<String>>>,
+    roster: Mutex<Option<ReplicaRoster<String>>>,
     awaits_replicas: AtomicBool,
     /// The offset after the last GETACK.
     asked_offset: AtomicU64,
@@ -174,8 +174,8 @@ impl Replication {
 
     /// Returns the input for a roster review: this master's state, and the names and acknowledged offsets of the online
     /// replicas.
-    pub fn round(&self, is_busy: bool) -> (Round, Vec<(String, u64)>) {
-        let round = Round {
+    pub fn round(&self, is_busy: bool) -> (ReviewRound, Vec<(String, u64)>) {
+        let round = ReviewRound {
             now_ms: clock::steady_ms(),
             log_end: self.data.log().end(),
             asked_offset: self.in_sync.asked_offset.load(Relaxed),
@@ -201,9 +201,9 @@ impl Replication {
             *roster = None;
             return self.set_commit_rule(None);
         }
-        let roster = roster.get_or_insert_with(|| Roster::new([]));
+        let roster = roster.get_or_insert_with(|| ReplicaRoster::new([]));
         let (round, acked) = self.round(is_busy);
-        let peer = |(id, offset)| Peer {
+        let peer = |(id, offset)| RosterReplica {
             id,
             acked_offset: Some(offset),
             has_answered: true,

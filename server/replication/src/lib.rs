@@ -122,7 +122,7 @@ pub struct Replication {
     /// See [`Watched::note_login`].
     shares_password: AtomicBool,
     recorder: recorder::Recorder,
-    in_sync: in_sync::InSync,
+    in_sync: in_sync::InSyncState,
     dialects: dialects::ReplicaDialects,
     failover: failover::Failover,
     failovers: Mutex<cluster_bus::Failovers>,

@@ -5,7 +5,7 @@ use crate::recorder::LoadedFiles;
 use crate::recovery::Recoveries;
 use crate::replica::STOP_MARK;
 use crate::{LinkState, Replication};
-use cluster_bus::{Failover, Failovers, MasterLink, Provenance};
+use cluster_bus::{Failover, Failovers, MasterLink, DatasetOrigin};
 use os::{clock, log};
 use sentinel::Address;
 use session::{Conn, ExclusiveAccess};
@@ -199,7 +199,7 @@ impl Target {
 /// The properties of a replica's dataset that determine whether it may be elected. A master has the default values.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Standing {
-    pub provenance: Provenance,
+    pub provenance: DatasetOrigin,
     /// The link is up, or everything that had arrived was applied when it broke.
     pub was_in_sync: bool,
     /// The link last ended with a clean shutdown of the master.
@@ -222,11 +222,11 @@ impl Replication {
         let target = self.target.lock();
         Standing {
             provenance: match (target.linked_ms, target.served_ms) {
-                _ if target.master.is_some() && self.data.history().is_restored() => Provenance::Restored,
-                _ if !target.has_history() => Provenance::Foreign,
-                (Some(until_ms), _) => Provenance::Replica { until_ms },
-                (None, Some(until_ms)) if before_stop_ms != Some(until_ms) => Provenance::Master { until_ms },
-                (None, _) => Provenance::Copy,
+                _ if target.master.is_some() && self.data.history().is_restored() => DatasetOrigin::Restored,
+                _ if !target.has_history() => DatasetOrigin::Foreign,
+                (Some(until_ms), _) => DatasetOrigin::Replica { until_ms },
+                (None, Some(until_ms)) if before_stop_ms != Some(until_ms) => DatasetOrigin::Master { until_ms },
+                (None, _) => DatasetOrigin::Copy,
             },
             was_in_sync: self.is_link_up() || target.was_in_sync,
             master_has_shut_down: target.master_has_shut_down,

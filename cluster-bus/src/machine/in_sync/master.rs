@@ -14,10 +14,10 @@ use super::LATE_MS;
 use super::member::{Predecessor, SILENCE_MS};
 use crate::flags::NodeFlags;
 use crate::id::NodeId;
-use crate::in_sync::{InSyncSet, Stamp};
+use crate::in_sync::{InSyncSet, SetStamp};
 use crate::machine::node::{Node, NodeIdx};
 use crate::machine::{Cx, LinkId, LogLevel, Machine, log, notice};
-use crate::roster::{Peer, Roster, RosterChange, Round};
+use crate::roster::{RosterReplica, ReplicaRoster, RosterChange, ReviewRound};
 use crate::wire::{Extension, Heartbeat, ShortMessage};
 
 /// The duration of a member's lease, measured from the beat that it echoed. It is shorter than the member's promise, to
@@ -31,7 +31,7 @@ const SAME_ECHO_MS: i64 = 20;
 const URGENT_REPEAT_MS: i64 = 200;
 const REPEAT_MS: i64 = 2000;
 /// How long the master must hold its lease without interruption before the count of unnecessary failovers is reset.
-const CALM_MS: i64 = 15_000;
+const STABLE_PERIOD_MS: i64 = 15_000;
 /// How long a running replica gets to connect to its restarted master. After that, it is assumed to be unable to
 /// continue from the master's data.
 const ACCEPT_MS: i64 = 2000;
@@ -56,11 +56,11 @@ pub(super) struct Echo {
 
 /// The state of a synchronous shard's master.
 pub(super) struct MasterState {
-    pub roster: Roster<NodeId>,
+    pub roster: ReplicaRoster<NodeId>,
     pub proposal: Option<Proposal>,
     pub has_changed: bool,
     /// No witness has more data than this master. The master still becomes intact only once its set is stored.
-    is_best_left: bool,
+    has_newest_remaining_data: bool,
     /// While this master is in doubt: when it found that its only intact witness is outside the in-sync set.
     outsider_since_ms: Option<i64>,
     /// The replicas in the most recently stored set, or `None` if no set has been stored.
@@ -74,7 +74,7 @@ pub(super) struct MasterState {
 
 #[derive(Clone, Copy)]
 pub(super) struct Proposal {
-    pub stamp: Stamp,
+    pub stamp: SetStamp,
     /// The proposal is in nodes.conf once `saved_changes` reaches this value.
     pub changes: u64,
     /// When the proposal was made, or `None` once a quorum has stored it.
@@ -96,14 +96,14 @@ impl Machine {
     /// synchronous master must call this about ten times per second.
     ///
     /// Requires: the server has followed [`Machine::commit_rule`] since before it read `round`.
-    pub fn review_replicas(&mut self, cx: &mut Cx<'_>, round: Round, acked: &[(NodeId, u64)]) {
+    pub fn review_replicas(&mut self, cx: &mut Cx<'_>, round: ReviewRound, acked: &[(NodeId, u64)]) {
         let start = cx.out.len();
         if self.is_in_doubt() {
             self.resolve_doubt(cx, acked);
         }
         if self.in_sync.as_master.is_some() && !self.is_in_doubt() {
             self.give_up_lost_successor(cx);
-            let peers: Vec<Peer<NodeId>> =
+            let peers: Vec<RosterReplica<NodeId>> =
                 self.nodes.indices().into_iter().filter_map(|idx| self.peer(cx, idx, acked)).collect();
             let changes = self.in_sync.as_master.as_mut().map(|master| master.roster.review(round, &peers));
             for (id, change) in changes.unwrap_or_default() {
@@ -119,7 +119,7 @@ impl Machine {
     }
 
     /// Describes a node of this shard for the roster.
-    fn peer(&mut self, cx: &Cx<'_>, idx: NodeIdx, acked: &[(NodeId, u64)]) -> Option<Peer<NodeId>> {
+    fn peer(&mut self, cx: &Cx<'_>, idx: NodeIdx, acked: &[(NodeId, u64)]) -> Option<RosterReplica<NodeId>> {
         let has_answered = std::mem::take(&mut self.nodes[idx].in_sync.has_answered);
         let node = &self.nodes[idx];
         let is_awaited = self.in_sync.as_master.as_ref()?.roster.awaited().any(|id| *id == node.id);
@@ -127,7 +127,7 @@ impl Machine {
         let echo = self.echo_of(idx);
         let acked_offset = acked.iter().find(|(id, _)| *id == node.id).map(|(_, offset)| *offset);
         let is_linked = acked_offset.is_some() || self.answered_links(idx).next().is_some();
-        (is_awaited || node.master == Some(self.me)).then(|| Peer {
+        (is_awaited || node.master == Some(self.me)).then(|| RosterReplica {
             id: node.id,
             acked_offset,
             has_answered,
@@ -138,13 +138,13 @@ impl Machine {
             is_ready: echo.is_some_and(|echo| echo.is_intact) && state.lease_until_ms > Some(cx.steady_ms),
             must_stay: self.failover_replica() == Some(idx)
                 || state.promised_until_ms > Some(cx.steady_ms)
-                || is_linked && self.may_be_deaf(cx, node),
+                || is_linked && self.may_be_unable_to_receive(cx, node),
         })
     }
 
     /// Whether the voters went silent at the same time as a replica, which suggests that this master can send but not
     /// receive. If the voters then stored a set without the replica, no node could replace this master.
-    fn may_be_deaf(&self, cx: &Cx<'_>, replica: &Node) -> bool {
+    fn may_be_unable_to_receive(&self, cx: &Cx<'_>, replica: &Node) -> bool {
         // Before a promotion, the replica had no reason to send anything.
         let began_ms = self.in_sync.as_master.as_ref().map_or(0, |master| master.began_unix_ms);
         let since_ms = replica.data_received_ms.max(began_ms) + LATE_MS;
@@ -160,7 +160,7 @@ impl Machine {
 
     /// Whether this master has restarted, and a member may have acknowledged writes that it lacks.
     pub(crate) fn is_in_doubt(&self) -> bool {
-        self.in_sync.as_master.as_ref().is_some_and(|master| !master.is_best_left) && !self.in_sync.is_intact
+        self.in_sync.as_master.as_ref().is_some_and(|master| !master.has_newest_remaining_data) && !self.in_sync.is_intact
     }
 
     /// Returns the replicas that an in-doubt master waits for: current and departing members that could return with
@@ -176,15 +176,15 @@ impl Machine {
     fn resolve_doubt(&mut self, cx: &mut Cx<'_>, acked: &[(NodeId, u64)]) {
         let has_accepted = |idx: NodeIdx| acked.iter().any(|(id, _)| *id == self.nodes[idx].id);
         let is_confirmed = self.witnesses().any(|idx| has_accepted(idx) && self.is_intact_member(idx));
-        let is_best_left = self.witnesses().all(|idx| has_accepted(idx) && self.says_intact(idx).is_some());
-        if self.in_sync.has_started && (is_confirmed || is_best_left) {
+        let has_newest_remaining_data = self.witnesses().all(|idx| has_accepted(idx) && self.says_intact(idx).is_some());
+        if self.in_sync.has_started && (is_confirmed || has_newest_remaining_data) {
             if !is_confirmed {
                 let text = "No member of the in-sync set is guaranteed to have all acknowledged writes. This \
                             master has the newest remaining data and continues with it.";
                 log(cx, LogLevel::Warning, text.to_owned());
             }
             if let Some(master) = &mut self.in_sync.as_master {
-            master.is_best_left = true;
+            master.has_newest_remaining_data = true;
             }
             self.in_sync.is_confirmed = is_confirmed;
             self.todo.update_state = true;
@@ -225,7 +225,7 @@ impl Machine {
 
     /// Whether a full sync could destroy the only copy of acknowledged writes: this master is in doubt, or its
     /// predecessor may still be [re-elected](crate::machine::reelection).
-    pub fn must_spare(&self, replica: &NodeId) -> bool {
+    pub fn must_refuse_full_sync(&self, replica: &NodeId) -> bool {
         let may_be_intact = |idx| self.says_intact(idx) != Some(false);
         self.awaits_first_set()
             && (self.in_sync.is_intact
@@ -350,13 +350,13 @@ impl Machine {
         let mut members = self.my_set().map_or(Vec::new(), |set| set.members.clone());
         members.retain(|id| *id != self.me().id && !has_stopped(id));
         let listed = members.clone();
-        let mut roster = Roster::new(members);
+        let mut roster = ReplicaRoster::new(members);
         let leaving = std::mem::take(&mut self.in_sync.were_leaving);
         leaving
             .into_iter()
             .filter(|id| predecessor.is_none() && !listed.contains(id))
             .for_each(|id| roster.admit(id));
-        let is_best_left = roster.awaited().next().is_none();
+        let has_newest_remaining_data = roster.awaited().next().is_none();
         for idx in self.nodes.indices() {
             let peer = &mut self.nodes[idx].in_sync;
             (peer.echo, peer.stored) = (None, None);
@@ -365,7 +365,7 @@ impl Machine {
             roster,
             proposal: None,
             has_changed: true,
-            is_best_left,
+            has_newest_remaining_data,
             outsider_since_ms: None,
             stored: None,
             false_failovers: self.my_set().map_or(0, |set| set.false_failovers),
@@ -384,7 +384,7 @@ impl Machine {
         let Some(master) = &mut self.in_sync.as_master else { return };
         if !has_lease {
             master.calm_since_ms = cx.steady_ms;
-        } else if master.false_failovers > 0 && cx.steady_ms - master.calm_since_ms > CALM_MS {
+        } else if master.false_failovers > 0 && cx.steady_ms - master.calm_since_ms > STABLE_PERIOD_MS {
             (master.false_failovers, master.has_changed) = (0, true);
         }
         let is_current = |proposal: Proposal| {
@@ -402,13 +402,13 @@ impl Machine {
     fn propose(&mut self, cx: &Cx<'_>, members: Vec<NodeId>) {
         let shard = self.me().shard;
         let epoch = self.me().config_epoch;
-        let last = self.in_sync.sets.get(&shard).map_or(Stamp::default(), |set| set.stamp);
+        let last = self.in_sync.sets.get(&shard).map_or(SetStamp::default(), |set| set.stamp);
         let Some(master) = &mut self.in_sync.as_master else { return };
         if last.epoch > epoch {
             master.proposal = None;
             return;
         }
-        let stamp = Stamp { epoch, version: last.version.saturating_add(1) };
+        let stamp = SetStamp { epoch, version: last.version.saturating_add(1) };
         let open_since_ms = master.proposal.and_then(|old| old.open_since_ms).or(Some(cx.steady_ms));
         master.proposal = Some(Proposal { stamp, changes: self.in_sync.changes + 1, open_since_ms });
         let set = InSyncSet { shard, stamp, false_failovers: master.false_failovers, members };
@@ -503,7 +503,7 @@ impl Machine {
         }
     }
 
-    /// Returns [`Roster::leaving`] for nodes.conf.
+    /// Returns [`ReplicaRoster::leaving`] for nodes.conf.
     pub(crate) fn leaving_members(&self) -> Vec<NodeId> {
         match &self.in_sync.as_master {
             Some(master) => master.roster.leaving().copied().collect(),

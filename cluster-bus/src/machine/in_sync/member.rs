@@ -5,10 +5,10 @@
 
 use super::LATE_MS;
 use crate::id::NodeId;
-use crate::in_sync::Stamp;
+use crate::in_sync::SetStamp;
 use crate::machine::node::NodeIdx;
-use crate::machine::send::Audience;
-use crate::machine::{Cx, LinkId, LogLevel, Machine, MasterLink, Provenance, log};
+use crate::machine::send::PongRecipients;
+use crate::machine::{Cx, LinkId, LogLevel, Machine, MasterLink, DatasetOrigin, log};
 use crate::roster::STEP_MAX_MS;
 use crate::wire::{Heartbeat, ShortMessage};
 
@@ -25,7 +25,7 @@ const COMPARABLE_MS: i64 = 20 * 24 * 3_600_000;
 
 /// Tracks the beats that a replica receives from its master. Times are monotonic unless noted.
 #[derive(Default)]
-pub(super) struct Watch {
+pub(super) struct MasterMonitor {
     /// When `silent_ms` was last updated. `None` before the first echo.
     counted_ms: Option<i64>,
     silent_ms: i64,
@@ -51,7 +51,7 @@ impl Machine {
     /// Resets monitoring for the new master `next`. After a handover to `next`, silence is measured from its last
     /// message, because it may have failed before announcing its promotion.
     pub(crate) fn forget_watch(&mut self, cx: &Cx<'_>, next: NodeIdx) {
-        self.in_sync.watch = Watch::default();
+        self.in_sync.watch = MasterMonitor::default();
         if self.failover_replica() == Some(next) {
             self.in_sync.watch.silent_ms =
                 (cx.now_ms - self.nodes[next].data_received_ms).clamp(0, EXCHANGE_AFTER_MS);
@@ -62,7 +62,7 @@ impl Machine {
     /// Sends the first echo to a master as soon as the shard is known to be synchronous.
     pub(super) fn begin_watch(&mut self, cx: &mut Cx<'_>) {
         if self.my_set().is_none() {
-            self.in_sync.watch = Watch::default();
+            self.in_sync.watch = MasterMonitor::default();
         } else if self.in_sync.watch.counted_ms.is_none() && self.me().master.is_some() {
             // The master may not know yet that this node is its replica.
             if let Some(link) = self.me().master.and_then(|master| self.any_link(master)) {
@@ -83,7 +83,7 @@ impl Machine {
         watch.silent_ms +=
             watch.counted_ms.replace(cx.steady_ms).map_or(0, |ms| (cx.steady_ms - ms).min(STEP_MAX_MS));
         if (before_ms..watch.silent_ms).contains(&EXCHANGE_AFTER_MS) {
-            self.broadcast_pong(cx, Audience::MyShard);
+            self.broadcast_pong(cx, PongRecipients::MyShard);
             self.ping_quiet_voters(cx);
         }
         self.send_echo(cx, master);
@@ -111,7 +111,7 @@ impl Machine {
 
     /// Whether the master is silent but the voters are not. A replica that cannot receive votes must not run, because
     /// the voters' pledges would prevent its master from dropping it.
-    pub(crate) fn misses_only_master(&self) -> bool {
+    pub(crate) fn is_only_master_silent(&self) -> bool {
         self.master_silent_ms().is_some() && self.hears_voters_after(self.silence_began_ms())
     }
 
@@ -177,7 +177,7 @@ impl Machine {
     fn is_intact_replica(&self) -> bool {
         let facts = &self.replication;
         self.in_sync.is_intact
-            && facts.provenance != Provenance::Foreign
+            && facts.provenance != DatasetOrigin::Foreign
             && !facts.is_replacing_data
             && !facts.has_skipped_writes
     }
@@ -187,12 +187,12 @@ impl Machine {
         self.my_set().map(|set| set.members.contains(&self.me().id) && self.is_intact_replica())
     }
 
-    pub(crate) fn set_stamp(&self) -> Option<Stamp> {
+    pub(crate) fn set_stamp(&self) -> Option<SetStamp> {
         self.my_set().map(|set| set.stamp)
     }
 
     /// Whether the master has proposed a set without this replica since `stamp`.
-    pub(crate) fn is_left_out_since(&self, stamp: Option<Stamp>) -> bool {
+    pub(crate) fn is_left_out_since(&self, stamp: Option<SetStamp>) -> bool {
         self.my_set().is_some_and(|set| Some(set.stamp) > stamp && !set.members.contains(&self.me().id))
     }
 
@@ -215,7 +215,7 @@ impl Machine {
 
     /// Returns this member's election delay. The member with the most data goes first, so that the others need no full
     /// sync.
-    pub(crate) fn member_turn_ms(&self, master: NodeIdx) -> i64 {
+    pub(crate) fn member_delay_ms(&self, master: NodeIdx) -> i64 {
         let mine = (self.replication.repl_offset, std::cmp::Reverse(self.me().tie_order()));
         let members = self
             .rivals(master)
@@ -232,6 +232,6 @@ impl Machine {
         }
         let silent_run = self.master_silent_ms().and(self.in_sync.watch.beat).and_then(|(run, _)| run);
         let predecessor = Some(Predecessor { id: self.nodes[old].id, silent_run });
-        (self.in_sync.watch, self.in_sync.is_intact) = (Watch { predecessor, ..Watch::default() }, true);
+        (self.in_sync.watch, self.in_sync.is_intact) = (MasterMonitor { predecessor, ..MasterMonitor::default() }, true);
     }
 }

@@ -18,13 +18,13 @@ pub use master::CommitRule;
 pub(crate) use member::SILENCE_MS;
 pub use view::{InSyncStatus, InSyncView};
 
-use super::send::Audience;
+use super::send::PongRecipients;
 use super::{Cx, LinkId, Machine};
 use crate::id::{Epoch, NodeId, ShardId};
-use crate::in_sync::{InSyncSet, Stamp};
+use crate::in_sync::{InSyncSet, SetStamp};
 use master::MasterState;
-use member::Watch;
-use sets::Backing;
+use member::MasterMonitor;
+use sets::RecognizedVoters;
 use std::collections::BTreeMap;
 
 /// The allowance for messages in flight. A message that arrives within this time of the last echo or beat does not
@@ -33,7 +33,7 @@ const LATE_MS: i64 = 200;
 
 /// A node's state for synchronous replication.
 #[derive(Default)]
-pub(crate) struct InSync {
+pub(crate) struct InSyncState {
     pub sets: BTreeMap<ShardId, InSyncSet>,
     /// The number of changes to `sets`. `saved_changes` counts those that are saved in nodes.conf.
     changes: u64,
@@ -50,14 +50,14 @@ pub(crate) struct InSync {
     pub were_leaving: Vec<NodeId>,
     /// `None` unless this node is the master of a synchronous shard.
     as_master: Option<MasterState>,
-    watch: Watch,
+    watch: MasterMonitor,
     rule: Option<CommitRule>,
     /// When the members' lease expires. `None` if no lease is needed.
     serves_until_ms: Option<i64>,
     logged_warning: Option<String>,
 }
 
-impl InSync {
+impl InSyncState {
     pub(super) fn distrust_files(&mut self) {
         (self.is_intact, self.is_rolled_back) = (false, true);
     }
@@ -72,16 +72,16 @@ impl InSync {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PeerState {
     /// The stamp of the newest set from this master that the peer has saved.
-    pub stored: Option<Stamp>,
+    pub stored: Option<SetStamp>,
     /// The masters that the peer backed in its last confirmation. `vote_backing` is the same for its last vote.
-    store_backing: Option<Backing>,
-    pub vote_backing: Option<Backing>,
+    store_backing: Option<RecognizedVoters>,
+    pub vote_backing: Option<RecognizedVoters>,
     /// The epoch of the overdue pledge against this master that the peer's last heartbeat reported, or 0.
     pub overdue_epoch: Epoch,
     /// The last proposal sent to the peer, and when it was sent.
-    proposed: Option<(Stamp, i64)>,
+    proposed: Option<(SetStamp, i64)>,
     /// The peer's pending proposal: its stamp, the link to reply on, and the `saved_changes` value to wait for.
-    unanswered: Option<(Stamp, LinkId, u64)>,
+    unanswered: Option<(SetStamp, LinkId, u64)>,
     /// The peer's last echo to this master.
     echo: Option<master::Echo>,
     /// When the lease that the peer granted this master expires.
@@ -168,15 +168,15 @@ impl Machine {
         // Keep the commit rule until the server has also changed its role.
         if self.in_sync.as_master.take().is_some() {
             self.in_sync.serves_until_ms = Some(i64::MIN);
-            self.broadcast_pong(cx, Audience::Everybody);
+            self.broadcast_pong(cx, PongRecipients::Everybody);
         }
         self.begin_watch(cx);
     }
 
     /// Forgets everything about other nodes, for CLUSTER RESET.
     pub(crate) fn reset_in_sync(&mut self) {
-        let InSync { changes, saved_changes, has_started, .. } = self.in_sync;
-        self.in_sync = InSync { changes, saved_changes, has_started, ..InSync::default() };
+        let InSyncState { changes, saved_changes, has_started, .. } = self.in_sync;
+        self.in_sync = InSyncState { changes, saved_changes, has_started, ..InSyncState::default() };
         self.obligations.end_pledges(|_| true);
     }
 }

@@ -9,14 +9,14 @@
 
 use super::PeerState;
 use crate::id::{Epoch, NodeId};
-use crate::in_sync::{InSyncSet, Pledge, Stamp};
+use crate::in_sync::{InSyncSet, VotePledge, SetStamp};
 use crate::machine::node::NodeIdx;
 use crate::machine::{Cx, LinkId, Machine};
 use crate::wire::{Extension, Header, Heartbeat};
 
 /// The masters that a voter recognized as current voters in its last response, with their epochs.
 #[derive(Clone, Debug)]
-pub(crate) struct Backing {
+pub(crate) struct RecognizedVoters {
     /// The voter's configuration epoch. The response no longer counts once the voter has a greater one.
     epoch: Epoch,
     masters: Vec<(NodeId, Epoch)>,
@@ -50,7 +50,7 @@ impl Machine {
                     self.adopt_set(set);
                     self.outbid_forgotten_set(cx, set);
                 }
-                Extension::Pledge(pledge) => self.todo.save |= self.obligations.add_pledge(*pledge),
+                Extension::VotePledge(pledge) => self.todo.save |= self.obligations.add_pledge(*pledge),
                 Extension::Overdue(pledge) => {
                     self.nodes[sender].in_sync.overdue_epoch = pledge.epoch;
                     self.todo.failover = true;
@@ -60,7 +60,7 @@ impl Machine {
                     peer.stored = peer.stored.max(*stored);
                     let backing =
                         if stored.is_some() { &mut peer.store_backing } else { &mut peer.vote_backing };
-                    *backing = Some(Backing { epoch: header.config_epoch, masters: backs.clone() });
+                    *backing = Some(RecognizedVoters { epoch: header.config_epoch, masters: backs.clone() });
                 }
                 _ => {}
             }
@@ -106,7 +106,7 @@ impl Machine {
         }
     }
 
-    fn answer(&self, stored: Option<Stamp>, candidate: Option<NodeId>) -> Extension<'static> {
+    fn answer(&self, stored: Option<SetStamp>, candidate: Option<NodeId>) -> Extension<'static> {
         let backed = self.nodes.iter().filter(|(idx, _)| self.backs(*idx, candidate));
         Extension::Answer { stored, backs: backed.map(|(_, node)| (node.id, node.config_epoch)).collect() }
     }
@@ -129,9 +129,9 @@ impl Machine {
         is_replaced || set.is_some_and(|set| set.stamp.epoch > epoch)
     }
 
-    pub(crate) fn pledges_against(&self, master: NodeIdx, epoch: Epoch) -> impl Iterator<Item = &Pledge> {
+    pub(crate) fn pledges_against(&self, master: NodeIdx, epoch: Epoch) -> impl Iterator<Item = &VotePledge> {
         let node = &self.nodes[master];
-        let forbids = move |pledge: &&Pledge| {
+        let forbids = move |pledge: &&VotePledge| {
             pledge.shard == node.shard && pledge.epoch > epoch && pledge.candidate != node.id
         };
         self.obligations.pledges().iter().filter(forbids)
@@ -150,7 +150,7 @@ impl Machine {
     pub(crate) fn count_backed(
         &self,
         voters: &[NodeIdx],
-        answer: fn(&PeerState) -> &Option<Backing>,
+        answer: fn(&PeerState) -> &Option<RecognizedVoters>,
     ) -> usize {
         if !self.has_synchronous_shard() {
             return voters.len();
@@ -182,17 +182,17 @@ impl Machine {
     }
 
     /// Sends a candidate the sets and pledges that it will need as a voter. Requires: the vote is sent next.
-    pub(crate) fn hand_down_sets(&mut self, cx: &mut Cx<'_>, candidate: NodeIdx, master: NodeIdx) {
+    pub(crate) fn send_sets_to_candidate(&mut self, cx: &mut Cx<'_>, candidate: NodeIdx, master: NodeIdx) {
         let id = self.nodes[candidate].id;
         if !self.in_sync.sets.is_empty() {
             let sets = self.in_sync.sets.values().cloned().map(Extension::KnownSet);
             // Omit the pledges against a master that runs for re-election. They are void if it wins, and only get in
             // its way if it loses.
             let own_shard = (candidate == master).then_some(self.nodes[master].shard);
-            let is_needed = |pledge: &&Pledge| pledge.candidate != id && Some(pledge.shard) != own_shard;
+            let is_needed = |pledge: &&VotePledge| pledge.candidate != id && Some(pledge.shard) != own_shard;
             let pledges = self.obligations.pledges().iter().filter(is_needed);
             let all =
-                sets.chain(pledges.copied().map(Extension::Pledge)).chain([self.answer(None, Some(id))]);
+                sets.chain(pledges.copied().map(Extension::VotePledge)).chain([self.answer(None, Some(id))]);
             self.send_about_sets(cx, candidate, all.collect());
         }
     }

@@ -13,7 +13,7 @@ pub(super) fn with_replica() -> Cluster {
 impl Cluster {
     fn set_link(&mut self, at: usize, master_link: MasterLink) {
         let facts =
-            ReplicationFacts { master_link, provenance: Provenance::Copy, ..ReplicationFacts::default() };
+            ReplicationStatus { master_link, provenance: DatasetOrigin::Copy, ..ReplicationStatus::default() };
         self.call(at, |m, cx| m.step(cx, Event::Replication(facts)));
     }
 
@@ -52,7 +52,7 @@ fn a_replica_that_was_loading_long_ago_serves_at_once_after_its_election() {
     cluster.remove(3, |link| Event::LinkDown { link });
     cluster.absent.clear();
     cluster.call(3, |m, cx| *m = Machine::restore(cx, m.config.clone(), &conf));
-    let facts = ReplicationFacts { is_starting: true, ..ReplicationFacts::default() };
+    let facts = ReplicationStatus { is_starting: true, ..ReplicationStatus::default() };
     cluster.call(3, |m, cx| m.step(cx, Event::Replication(facts)));
     cluster.tick(10);
     cluster.set_link(3, MasterLink::Up { last_interaction_ms: cluster.now_ms });
@@ -172,7 +172,7 @@ fn a_late_close_of_an_old_link_does_not_undo_a_fresh_grant() {
 #[test]
 fn a_replica_behind_the_announced_offset_waits_for_the_node_timeout() {
     let mut cluster = with_replica();
-    let facts = ReplicationFacts { acknowledged_offset: 500, ..ReplicationFacts::default() };
+    let facts = ReplicationStatus { acknowledged_offset: 500, ..ReplicationStatus::default() };
     cluster.call(0, |m, cx| m.step(cx, Event::Replication(facts)));
     cluster.tick(1);
     cluster.crash_master(|link| Event::LinkClosed { link });
@@ -201,16 +201,16 @@ fn the_offset_of_another_shard_is_not_announced() {
     let mut cluster = with_replica();
     let mut offset_with = |master: usize, provenance| {
         cluster.replica_of(3, master);
-        let facts = ReplicationFacts { repl_offset: 900, provenance, ..ReplicationFacts::default() };
+        let facts = ReplicationStatus { repl_offset: 900, provenance, ..ReplicationStatus::default() };
         cluster.call(3, |m, cx| m.step(cx, Event::Replication(facts)));
         cluster.tick(10);
         cluster.machines[2].node(&cluster.machines[3].my_id()).unwrap().repl_offset
     };
     assert_eq!(
         [
-            offset_with(0, Provenance::Copy),
-            offset_with(1, Provenance::Foreign),
-            offset_with(1, Provenance::Copy)
+            offset_with(0, DatasetOrigin::Copy),
+            offset_with(1, DatasetOrigin::Foreign),
+            offset_with(1, DatasetOrigin::Copy)
         ],
         [900, 0, 900]
     );
@@ -287,13 +287,13 @@ fn a_replica_replaces_a_new_master_that_it_has_never_reached() {
     }
     let master_link = MasterLink::Up { last_interaction_ms: cluster.now_ms };
     let facts =
-        ReplicationFacts { repl_offset: 90, master_link, provenance: Provenance::Copy, ..Default::default() };
+        ReplicationStatus { repl_offset: 90, master_link, provenance: DatasetOrigin::Copy, ..Default::default() };
     cluster.call(4, |m, cx| m.step(cx, Event::Replication(facts)));
     cluster.remove(0, |link| Event::LinkDown { link });
     cluster.call(3, |m, cx| m.failover(cx, FailoverMode::Force)).unwrap();
     cluster.remove(3, |link| Event::LinkDown { link });
-    let provenance = Provenance::Replica { until_ms: cluster.now_ms };
-    let facts = ReplicationFacts { repl_offset: 90, provenance, ..Default::default() };
+    let provenance = DatasetOrigin::Replica { until_ms: cluster.now_ms };
+    let facts = ReplicationStatus { repl_offset: 90, provenance, ..Default::default() };
     cluster.call(4, |m, cx| m.step(cx, Event::Replication(facts)));
     cluster.tick(25);
     assert!(cluster.machines[4].is_master());
@@ -353,10 +353,10 @@ fn a_new_master_completes_an_import_that_the_source_has_ended() {
 fn a_rescue_request_to_the_earlier_process_of_the_master_is_repeated() {
     let mut cluster = with_replica();
     cluster.deaf = Some(0);
-    let facts = ReplicationFacts {
+    let facts = ReplicationStatus {
         master_lost_data: true,
-        provenance: Provenance::Copy,
-        ..ReplicationFacts::default()
+        provenance: DatasetOrigin::Copy,
+        ..ReplicationStatus::default()
     };
     cluster.call(3, |m, cx| m.step(cx, Event::Replication(facts)));
     cluster.tick(1);

@@ -1,7 +1,7 @@
 //! Synchronous shards: cases that the simulator has found.
 
 use super::*;
-use crate::{Pledge, Round};
+use crate::{VotePledge, ReviewRound};
 
 /// Three masters, and node 3 as a member of the set of node 0.
 fn with_member() -> Cluster {
@@ -33,11 +33,11 @@ impl Cluster {
             false => MasterLink::Up { last_interaction_ms: self.now_ms },
             true => MasterLink::Never,
         };
-        let of_replica = ReplicationFacts { master_link, provenance: Provenance::Copy, ..Default::default() };
-        let round = Round { now_ms: self.now_ms, ..Round::default() };
+        let of_replica = ReplicationStatus { master_link, provenance: DatasetOrigin::Copy, ..Default::default() };
+        let round = ReviewRound { now_ms: self.now_ms, ..ReviewRound::default() };
         self.call(0, |m, cx| m.review_replicas(cx, round, acked));
         for at in 0..self.machines.len() {
-            let facts = if self.machines[at].is_master() { ReplicationFacts::default() } else { of_replica };
+            let facts = if self.machines[at].is_master() { ReplicationStatus::default() } else { of_replica };
             self.call(at, |m, cx| m.step(cx, Event::Replication(facts)));
             self.call(at, |m, cx| m.step(cx, Event::Saved { set_changes: m.set_changes() }));
         }
@@ -46,7 +46,7 @@ impl Cluster {
     /// Lets node 0 drop node 3, whose replication link is gone. The new set is sent after a save of 10 ms.
     fn drop_member(&mut self) {
         self.tick(2);
-        let round = Round { now_ms: self.now_ms, ..Round::default() };
+        let round = ReviewRound { now_ms: self.now_ms, ..ReviewRound::default() };
         self.call(0, |m, cx| m.review_replicas(cx, round, &[]));
         assert!(self.logged(0, "leaves the in-sync set"));
         self.now_ms += 10;
@@ -92,7 +92,7 @@ fn a_pledge_ends_if_its_candidate_has_won_in_an_earlier_epoch() {
     let mut cluster = with_member();
     let winner = &cluster.machines[0];
     let pledge =
-        Pledge { shard: winner.me().shard, candidate: winner.my_id(), epoch: winner.current_epoch.next() };
+        VotePledge { shard: winner.me().shard, candidate: winner.my_id(), epoch: winner.current_epoch.next() };
     cluster.machines[1].obligations.add_pledge(pledge);
     cluster.serve(10);
     assert_eq!(
@@ -145,7 +145,7 @@ fn a_proposal_is_repeated_soon() {
     cluster.stop(3);
     let master = &cluster.machines[0];
     let (shard, epoch) = (master.me().shard, master.current_epoch.next());
-    let pledge = Pledge { shard, candidate: cluster.machines[3].my_id(), epoch };
+    let pledge = VotePledge { shard, candidate: cluster.machines[3].my_id(), epoch };
     cluster.machines[1].obligations.add_pledge(pledge);
     cluster.drop_member();
     assert_eq!(cluster.machines[0].commit_rule().unwrap().awaited, [pledge.candidate]);
@@ -214,8 +214,8 @@ fn the_candidates_of_all_shards_win_one_after_the_other() {
     cluster.serve(10);
     // The requests arrive at the same time.
     let pledge_to =
-        |m: &Machine| Pledge { shard: m.me().shard, candidate: m.my_id(), epoch: m.current_epoch.next() };
-    let pledges: Vec<Pledge> = cluster.machines[3..].iter().map(pledge_to).collect();
+        |m: &Machine| VotePledge { shard: m.me().shard, candidate: m.my_id(), epoch: m.current_epoch.next() };
+    let pledges: Vec<VotePledge> = cluster.machines[3..].iter().map(pledge_to).collect();
     cluster.machines[..3]
         .iter_mut()
         .for_each(|voter| pledges.iter().for_each(|pledge| _ = voter.obligations.add_pledge(*pledge)));
@@ -230,7 +230,7 @@ fn the_candidates_of_all_shards_win_one_after_the_other() {
 fn lose_candidate(mut cluster: Cluster, voters: &[usize]) -> Cluster {
     cluster.stop(3);
     let lost = &cluster.machines[3];
-    let pledge = Pledge { shard: lost.me().shard, candidate: lost.my_id(), epoch: lost.current_epoch.next() };
+    let pledge = VotePledge { shard: lost.me().shard, candidate: lost.my_id(), epoch: lost.current_epoch.next() };
     for &voter in voters {
         cluster.machines[voter].current_epoch = pledge.epoch;
         cluster.machines[voter].obligations.add_pledge(pledge);
@@ -281,7 +281,7 @@ fn the_lost_candidate_of_an_asynchronous_shard_does_not_block_later_elections() 
     cluster.serve(10);
     cluster.stop(4);
     let lost = &cluster.machines[4];
-    let pledge = Pledge { shard: lost.me().shard, candidate: lost.my_id(), epoch: lost.current_epoch.next() };
+    let pledge = VotePledge { shard: lost.me().shard, candidate: lost.my_id(), epoch: lost.current_epoch.next() };
     for voter in &mut cluster.machines[..3] {
         voter.current_epoch = pledge.epoch;
         voter.obligations.add_pledge(pledge);
@@ -320,9 +320,9 @@ fn a_winner_gives_no_full_sync_before_its_set_is_stored() {
     let old = cluster.machines[0].my_id();
     cluster.stop(0);
     cluster.call(3, |m, cx| m.failover(cx, FailoverMode::Force)).unwrap();
-    assert!(cluster.machines[3].must_spare(&old));
+    assert!(cluster.machines[3].must_refuse_full_sync(&old));
     cluster.serve(3);
-    assert!(!cluster.machines[3].must_spare(&old));
+    assert!(!cluster.machines[3].must_refuse_full_sync(&old));
 }
 
 #[test]
@@ -335,7 +335,7 @@ fn the_silence_of_a_successor_counts_from_its_last_message() {
     cluster.stop(3);
     cluster.serve(3);
     cluster.deaf = None;
-    cluster.call(0, |m, cx| m.broadcast_pong(cx, send::Audience::Everybody));
+    cluster.call(0, |m, cx| m.broadcast_pong(cx, send::PongRecipients::Everybody));
     assert!(!cluster.machines[0].is_master());
     cluster.serve(7);
     assert!(cluster.machines[0].is_master());
@@ -353,11 +353,11 @@ fn a_restarted_master_that_a_member_confirms_does_not_wait_for_its_predecessor()
     cluster.call(0, |m, cx| *m = Machine::restore(cx, m.config.clone(), &conf));
     let (member, predecessor) = (cluster.machines[3].my_id(), Some((cluster.machines[4].my_id(), 0)));
     let facts =
-        ReplicationFacts { predecessor, may_lack_data: true, connected_replicas: 1, ..Default::default() };
+        ReplicationStatus { predecessor, may_lack_data: true, connected_replicas: 1, ..Default::default() };
     cluster.call(0, |m, cx| m.step(cx, Event::Replication(facts)));
     for _ in 0..30 {
         cluster.tick(1);
-        let round = Round { now_ms: cluster.now_ms, ..Round::default() };
+        let round = ReviewRound { now_ms: cluster.now_ms, ..ReviewRound::default() };
         cluster.call(0, |m, cx| m.review_replicas(cx, round, &[(member, 0)]));
         for at in 0..4 {
             cluster.call(at, |m, cx| m.step(cx, Event::Saved { set_changes: m.set_changes() }));

@@ -39,7 +39,7 @@ impl Cluster {
         let (id, epoch, slots) = (node.id, node.config_epoch, node.slots.clone());
         self.call(0, |m, cx| {
             m.process_update(cx, epoch, &id, slots.bitmap());
-            m.step(cx, Event::Replication(ReplicationFacts::default()));
+            m.step(cx, Event::Replication(ReplicationStatus::default()));
         });
     }
 

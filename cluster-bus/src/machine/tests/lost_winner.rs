@@ -1,8 +1,8 @@
 //! An asynchronous replica wins an election, and its master does not hear of it.
 
 use super::*;
-use crate::machine::election::Cause;
-use crate::machine::reelection::Reelection;
+use crate::machine::election::ElectionCause;
+use crate::machine::reelection::ReelectionReason;
 
 const MASTER: usize = 0;
 const WINNER: usize = 3;
@@ -24,7 +24,7 @@ fn after_election(informed: &'static [usize], may_lack_data: bool, is_winner_old
     assert!(cluster.machines[WINNER].is_master());
     cluster.absent.clear();
     cluster.call(MASTER, |m, cx| *m = Machine::restore(cx, m.config.clone(), &conf));
-    let facts = ReplicationFacts { may_lack_data, ..ReplicationFacts::default() };
+    let facts = ReplicationStatus { may_lack_data, ..ReplicationStatus::default() };
     cluster.call(MASTER, |m, cx| m.step(cx, Event::Replication(facts)));
     cluster
 }
@@ -54,7 +54,7 @@ fn a_restarted_master_outbids_the_winner_only_if_that_loses_nothing() {
     ] {
         cluster.tick(40);
         assert_eq!(cluster.has_lease(MASTER), owner == MASTER, "{case}");
-        cluster.call(MASTER, |m, cx| m.step(cx, Event::Replication(ReplicationFacts::default())));
+        cluster.call(MASTER, |m, cx| m.step(cx, Event::Replication(ReplicationStatus::default())));
         cluster.tick(130);
         assert!(cluster.heals_with_owner(owner), "{case}");
     }
@@ -76,7 +76,7 @@ fn a_winner_gets_no_lease_between_the_reelection_and_its_announcement() {
 
 #[test]
 fn a_master_stands_for_its_lease_unless_it_shuts_down() {
-    for (is_leaving, cause) in [(false, Some(Cause::Opposed(Reelection::GetLease))), (true, None)] {
+    for (is_leaving, cause) in [(false, Some(ElectionCause::Opposed(ReelectionReason::GetLease))), (true, None)] {
         let mut cluster = after_election(&[], false, false);
         cluster.machines[MASTER].set_leaving(is_leaving);
         cluster.filter = Some(Box::new(|from, _, message| from != WINNER && message.body != Body::AuthAck));

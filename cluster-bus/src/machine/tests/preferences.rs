@@ -10,7 +10,7 @@ fn successor(replicas: &[(u64, u32)], no_failover_if_empty: bool) -> Option<usiz
         let old = cluster.machines[at].config.clone();
         let config = Config { replica_priority, no_failover_if_empty, replica_validity_factor: 0, ..old };
         cluster.call(at, |m, cx| m.reconfigure(cx, config));
-        let facts = ReplicationFacts { repl_offset, provenance: Provenance::Copy, ..Default::default() };
+        let facts = ReplicationStatus { repl_offset, provenance: DatasetOrigin::Copy, ..Default::default() };
         cluster.call(at, |m, cx| m.step(cx, Event::Replication(facts)));
     }
     cluster.tick(10);

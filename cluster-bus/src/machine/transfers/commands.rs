@@ -1,6 +1,6 @@
 //! The methods through which the server drives an atomic slot migration.
 
-use super::Entry;
+use super::TransferEntry;
 use crate::id::{MigrationId, NodeId};
 use crate::machine::{CommandError, Cx, Machine};
 use crate::transfer::{Stage, Transfer};
@@ -55,7 +55,7 @@ impl Machine {
 
     /// Fails if the slot is part of an atomic migration, which rules out CLUSTER SETSLOT.
     pub(crate) fn require_no_transfer(&self, slot: Slot) -> Result<(), CommandError> {
-        match self.transfers.of_slot(slot).map(|transfer| transfer.stage.is_of_source()) {
+        match self.transfers.of_slot(slot).map(|transfer| transfer.stage.is_source_side()) {
             Some(true) => Err(CommandError::ExportInProgress),
             Some(false) => Err(CommandError::ImportInProgress),
             None => Ok(()),
@@ -67,12 +67,12 @@ impl Machine {
         if self.transfers.position(&transfer.name).is_some() {
             return Err(CommandError::AlreadyImporting);
         }
-        let check = if transfer.stage.is_of_source() { Machine::check_export } else { Machine::check_import };
+        let check = if transfer.stage.is_source_side() { Machine::check_export } else { Machine::check_import };
         check(self, &transfer.slots, &transfer.peer)?;
         if transfer.slots.iter().any(|slot| self.transfers.of_slot(slot).is_some()) {
             return Err(CommandError::EarlierMigration);
         }
-        if transfer.stage.is_of_source() {
+        if transfer.stage.is_source_side() {
             for slot in transfer.slots.iter() {
             self.slots.imported.remove(&slot);
             }
@@ -81,7 +81,7 @@ impl Machine {
             self.todo.save_and_sync();
         }
         let start = cx.out.len();
-        self.transfers.entries.push(Entry::new(transfer, cx.steady_ms));
+        self.transfers.entries.push(TransferEntry::new(transfer, cx.steady_ms));
         (self.transfers.has_changed, self.todo.routing) = (true, true);
         self.finish_call(cx, start);
         Ok(())
@@ -132,7 +132,7 @@ impl Machine {
             stages.push(Stage::Prepared);
         }
         self.change_transfer(cx, name, &stages, |machine, cx, at| {
-            let is_source = machine.transfers.entries[at].transfer.stage.is_of_source();
+            let is_source = machine.transfers.entries[at].transfer.stage.is_source_side();
             machine.set_stage(cx, at, if is_source { Stage::Withdrawn } else { Stage::Abandoned });
         })
     }

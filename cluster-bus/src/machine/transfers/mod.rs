@@ -33,7 +33,7 @@ use protocol::slot_set::SlotSet;
 /// The migrations of this node's shard.
 #[derive(Default)]
 pub(crate) struct Transfers {
-    entries: Vec<Entry>,
+    entries: Vec<TransferEntry>,
     /// The slots whose keys were deleted after a migration. Older files can still contain them.
     pub discarded: SlotSet,
     /// A change has not been sent to the replicas yet.
@@ -41,7 +41,7 @@ pub(crate) struct Transfers {
 }
 
 /// A migration, plus state that is neither saved nor replicated. Times are monotonic.
-struct Entry {
+struct TransferEntry {
     transfer: Transfer,
     since_ms: i64,
     /// The replicas that have confirmed the stage.
@@ -60,9 +60,9 @@ struct Entry {
     told_ms: Option<i64>,
 }
 
-impl Entry {
-    fn new(transfer: Transfer, since_ms: i64) -> Entry {
-        Entry {
+impl TransferEntry {
+    fn new(transfer: Transfer, since_ms: i64) -> TransferEntry {
+        TransferEntry {
             transfer,
             since_ms,
             confirmed: Vec::new(),
@@ -124,7 +124,7 @@ impl Machine {
 
     /// Whether this shard may have taken `slot` from the shard of node `idx`, which has not reported `Left` yet.
     pub(super) fn is_taken_from(&self, slot: Slot, idx: NodeIdx) -> bool {
-        let is_open = |entry: &&Entry| entry.transfer.slots.contains(slot) && !entry.has_source_left;
+        let is_open = |entry: &&TransferEntry| entry.transfer.slots.contains(slot) && !entry.has_source_left;
         let source = self
             .transfers
             .entries
@@ -141,7 +141,7 @@ impl Machine {
     }
 
     /// Whether the source may still claim the slots that this shard has taken.
-    fn awaits_source(&self, entry: &Entry) -> bool {
+    fn awaits_source(&self, entry: &TransferEntry) -> bool {
         entry.transfer.stage == Stage::Taken
             && !entry.has_source_left
             && !entry.transfer.has_stock_peer
@@ -171,7 +171,7 @@ impl Machine {
 
     /// Returns the slots that this master must not serve. `has_failed` selects those whose target has the FAIL flag.
     pub(super) fn held_slots(&self, has_failed: bool) -> SlotSet {
-        let is_selected = |entry: &&Entry| {
+        let is_selected = |entry: &&TransferEntry| {
             entry.is_held
                 && self.peer_of(&entry.transfer).is_some_and(|idx| self.nodes[idx].is_failed()) == has_failed
         };
@@ -259,7 +259,7 @@ impl Machine {
                 Released => debug_assert!(entry.is_held, "the slots of {transfer} are served"),
                 _ => {}
             }
-            debug_assert!(!entry.is_held || stage.is_of_source() && stage != Exporting, "{transfer} is held");
+            debug_assert!(!entry.is_held || stage.is_source_side() && stage != Exporting, "{transfer} is held");
             debug_assert!(!entry.is_answered || matches!(stage, Prepared | Taken), "{transfer} would claim");
             debug_assert!(!entry.has_source_left || stage == Taken, "the source has left {transfer}");
         }
@@ -321,7 +321,7 @@ impl Machine {
         self.me_mut().config_epoch = self.current_epoch;
         self.todo.save_and_sync();
         self.todo.save_and_update();
-        self.broadcast_pong(cx, super::send::Audience::Everybody);
+        self.broadcast_pong(cx, super::send::PongRecipients::Everybody);
         // If these are its first slots, this master has no lease yet.
         self.renew_lease(cx);
     }

@@ -82,7 +82,7 @@ impl Machine {
     }
 
     /// Processes another master's heartbeat. Requires: its slot claims have been applied.
-    pub(super) fn hear_peer(
+    pub(super) fn process_peer_heartbeat(
         &mut self,
         cx: &mut Cx<'_>,
         link: LinkId,
@@ -95,7 +95,7 @@ impl Machine {
         }
         for at in 0..self.transfers.entries.len() {
             self.notice_stock_successor(cx, at, sender);
-            self.hear_stock_peer(cx, at, sender, header);
+            self.process_stock_peer_claims(cx, at, sender, header);
         }
         for extension in extensions {
             let Extension::Handover(theirs) = extension else { continue };
@@ -201,7 +201,7 @@ impl Machine {
     }
 
     /// Infers the outcome from the slot claims of a Redis or Valkey peer, after the migration's connection has closed.
-    fn hear_stock_peer(&mut self, cx: &mut Cx<'_>, at: usize, sender: NodeIdx, header: &Header<'_>) {
+    fn process_stock_peer_claims(&mut self, cx: &mut Cx<'_>, at: usize, sender: NodeIdx, header: &Header<'_>) {
         let entry = &self.transfers.entries[at];
         let is_recent =
             entry.disconnected_ms.is_some_and(|since_ms| cx.steady_ms - since_ms >= CLOSE_ARRIVES_MS);

@@ -1,7 +1,7 @@
 //! Preserves migrations across restarts and failovers. A master includes them in every heartbeat on its outgoing link
 //! to a replica. The replica saves them, and echoes them back as confirmation.
 
-use super::Entry;
+use super::TransferEntry;
 use crate::machine::node::NodeIdx;
 use crate::machine::{Cx, LinkId, Machine};
 use crate::transfer::{Stage, Transfer};
@@ -45,7 +45,7 @@ impl Machine {
                     .for_each(|entry| entry.confirmed.push(id));
             }
         } else {
-            self.hear_peer(cx, link, sender, header, extensions);
+            self.process_peer_heartbeat(cx, link, sender, header, extensions);
         }
     }
 
@@ -79,7 +79,7 @@ impl Machine {
             }
         }
         self.transfers.entries =
-            told.into_iter().map(|transfer| Entry::new(transfer, cx.steady_ms)).collect();
+            told.into_iter().map(|transfer| TransferEntry::new(transfer, cx.steady_ms)).collect();
         self.todo.save_and_update();
         self.send_heartbeat(cx, link, Heartbeat::Pong);
     }
@@ -117,7 +117,7 @@ impl Machine {
     /// Restores the migrations saved in nodes.conf.
     pub(crate) fn restore_transfers(&mut self, cx: &mut Cx<'_>, saved: &[Transfer]) {
         self.transfers.entries =
-            saved.iter().map(|transfer| Entry::new(transfer.clone(), cx.steady_ms)).collect();
+            saved.iter().map(|transfer| TransferEntry::new(transfer.clone(), cx.steady_ms)).collect();
         if self.me().is_master() {
             // Abandon prepared imports, because the data files may lack imported keys and the source still has them.
             // This is safe only if this node is alone in its shard: another node may have taken the slots, and would

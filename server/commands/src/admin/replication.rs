@@ -154,7 +154,7 @@ fn check_role_is_known(cx: &Cx<'_>, replica: &str) -> HandlerResult {
 fn check_has_all_writes(cx: &Cx<'_>, node_id: Option<&str>) -> HandlerResult {
     let replica = node_id.and_then(|id| cluster_bus::NodeId::parse(id.as_bytes()));
     match cx.server.cluster.as_ref().zip(replica) {
-        Some((cluster, id)) if cluster.view(|machine| machine.must_spare(&id)) => Err(ReplyError::fixed(
+        Some((cluster, id)) if cluster.view(|machine| machine.must_refuse_full_sync(&id)) => Err(ReplyError::fixed(
             "NOMASTERLINK Can't SYNC: this master may lack acknowledged writes that the replica has",
         )),
         _ => Ok(()),
