@@ -12,7 +12,7 @@ use store::encode_syncslots;
 use threads::ExclusiveProof;
 
 /// Work that the bus thread delegates, because it needs exclusive access or is slow.
-pub(crate) enum Apply {
+pub(crate) enum Decision {
     /// A decision of the state machine about the dataset or the role.
     Action(Action),
     /// Tells the state machine that writes are paused, and at which offset.
@@ -23,10 +23,10 @@ pub(crate) enum Apply {
     TellLeaving(Vec<Slot>),
 }
 
-impl Apply {
+impl Decision {
     /// Whether clients can run commands while this decision is applied.
     fn is_in_background(&self) -> bool {
-        matches!(self, Apply::Action(Action::DeleteSlotKeys { .. }) | Apply::TellLeaving(_))
+        matches!(self, Decision::Action(Action::DeleteSlotKeys { .. }) | Decision::TellLeaving(_))
     }
 }
 
@@ -36,18 +36,18 @@ impl Apply {
 /// therefore applied one at a time and in order, either by the `cluster` thread or by a CLUSTER command, which must not
 /// reply before its changes take effect.
 #[derive(Default)]
-pub(crate) struct Decisions {
-    queue: Mutex<VecDeque<Apply>>,
+pub(crate) struct DecisionQueue {
+    queue: Mutex<VecDeque<Decision>>,
     arrived: Condvar,
     /// A command is about to call [`settle`].
     will_be_settled: AtomicBool,
 }
 
-impl Decisions {
-    pub(crate) fn add(&self, decision: Apply) {
+impl DecisionQueue {
+    pub(crate) fn add(&self, decision: Decision) {
         let mut queue = self.queue.lock();
         // Two routing changes in a row need one entry, because the routing table is read when the decision is applied.
-        let is_routing = |decision: &Apply| matches!(decision, Apply::Action(Action::RoutingChanged));
+        let is_routing = |decision: &Decision| matches!(decision, Decision::Action(Action::RoutingChanged));
         if !(is_routing(&decision) && queue.back().is_some_and(is_routing)) {
             queue.push_back(decision);
             if !self.will_be_settled.load(Relaxed) {
@@ -65,21 +65,21 @@ impl Decisions {
 
     /// Whether all decisions that need exclusive access were applied.
     pub(crate) fn is_empty(&self) -> bool {
-        self.queue.lock().iter().all(Apply::is_in_background)
+        self.queue.lock().iter().all(Decision::is_in_background)
     }
 
     /// Returns the slots whose keys will be deleted.
     pub(crate) fn slots_to_delete(&self) -> BTreeSet<Slot> {
         let mut slots = BTreeSet::new();
         for decision in self.queue.lock().iter() {
-            if let Apply::Action(Action::DeleteSlotKeys { slots: lost, .. }) = decision {
+            if let Decision::Action(Action::DeleteSlotKeys { slots: lost, .. }) = decision {
                 slots.extend(lost);
             }
         }
         slots
     }
 
-    fn take_if(&self, wanted: impl FnOnce(&Apply) -> bool) -> Option<Apply> {
+    fn take_if(&self, wanted: impl FnOnce(&Decision) -> bool) -> Option<Decision> {
         let mut queue = self.queue.lock();
         if queue.front().is_some_and(wanted) { queue.pop_front() } else { None }
     }
@@ -90,7 +90,7 @@ pub fn run(cluster: &Cluster) {
     loop {
         if cluster.decisions.wait() {
             let _background = cluster.gate.enter_background();
-            while let Some(decision) = cluster.decisions.take_if(Apply::is_in_background) {
+            while let Some(decision) = cluster.decisions.take_if(Decision::is_in_background) {
                 execute_in_background(cluster, decision);
             }
         } else {
@@ -119,7 +119,7 @@ pub fn settle(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, in_transac
     let mut deferred = Vec::new();
     while let Some(decision) = cluster.decisions.take_if(|_| true) {
         let is_deferred = in_transaction
-            && (matches!(decision, Apply::TellPaused | Apply::KeepFiles { .. })
+            && (matches!(decision, Decision::TellPaused | Decision::KeepFiles { .. })
                 || decision.is_in_background());
         if is_deferred { deferred.push(decision) } else { execute(cluster, exclusive, decision) }
     }
@@ -128,24 +128,24 @@ pub fn settle(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, in_transac
     }
 }
 
-fn execute_in_background(cluster: &Cluster, decision: Apply) {
+fn execute_in_background(cluster: &Cluster, decision: Decision) {
     match decision {
-        Apply::Action(Action::DeleteSlotKeys { slots, .. }) => {
+        Decision::Action(Action::DeleteSlotKeys { slots, .. }) => {
             slots.into_iter().for_each(|slot| cluster.data.delete_slot(slot))
         }
-        Apply::TellLeaving(slots) => slots.into_iter().for_each(|slot| cluster.data.record_leaving(slot)),
+        Decision::TellLeaving(slots) => slots.into_iter().for_each(|slot| cluster.data.record_leaving(slot)),
         _ => {}
     }
 }
 
-fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: Apply) {
+fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: Decision) {
     if decision.is_in_background() {
         return execute_in_background(cluster, decision);
     }
     let proof = ExclusiveProof::of(&exclusive);
     let action = match decision {
-        Apply::Action(action) => action,
-        Apply::KeepFiles { slots, was_postponed } => {
+        Decision::Action(action) => action,
+        Decision::KeepFiles { slots, was_postponed } => {
             if slots.iter().any(|slot| cluster.data.keys_in_slot(*slot) > 0) {
                 cluster.keep_files(proof, was_postponed);
             }
@@ -166,20 +166,20 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: App
             redirect_blocked(cluster, exclusive);
             let left = if cluster.data.is_replica() { routing.left_my_shard(&before) } else { Vec::new() };
             if !left.is_empty() {
-                cluster.decisions.add(Apply::TellLeaving(left));
+                cluster.decisions.add(Decision::TellLeaving(left));
             }
         }
         Action::ReplicateFrom { node, ip, port, is_successor } => {
             if !is_successor {
                 // Redirect clients that are blocked on this master's last slots, as for any other slot that moves.
-                execute(cluster, exclusive, Apply::Action(Action::RoutingChanged));
+                execute(cluster, exclusive, Decision::Action(Action::RoutingChanged));
             }
             let own_node_id = Some(cluster.routing().myself().id.to_string());
             let master =
                 Master { host: ip.as_str().to_owned(), port, node_id: Some(node.to_string()), own_node_id };
             cluster.replication.follow(exclusive, master, is_successor);
             // Redirect blocked clients now, because the new master's stream must not wake a blocked write command.
-            execute(cluster, exclusive, Apply::Action(Action::RoutingChanged));
+            execute(cluster, exclusive, Decision::Action(Action::RoutingChanged));
         }
         Action::BecomeMaster | Action::ResumeAsMaster => {
             match action {
@@ -199,7 +199,7 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: App
         }
         Action::PauseWrites { until_ms } => {
             cluster.data.holds().hold(HoldOwner::Failover, PauseScope::Writes, until_ms);
-            cluster.decisions.add(Apply::TellPaused);
+            cluster.decisions.add(Decision::TellPaused);
         }
         Action::ResumeWrites => cluster.data.holds().release(HoldOwner::Failover),
         // `Cluster::perform` and the bus thread carry out the others.

@@ -3,11 +3,11 @@
 use crate::Cluster;
 use crate::frames::{BUFFER_BYTES, transfer};
 use crate::identity::HandshakeError;
-use crate::link_states::Unsent;
-use crate::queues::{Outgoing, Queued, Received, send_limit_bytes};
-use crate::renewal::Proof;
-use crate::secure::{FailedAddresses, LinkError, LinkResult, Security};
-use crate::socket::{BusSocket, Ends};
+use crate::link_states::UnsentBytes;
+use crate::queues::{OutgoingMessage, QueuedMessage, ReceivedMessage, send_limit_bytes};
+use crate::renewal::LinkSecurity;
+use crate::secure::{FailedAddresses, LinkError, LinkResult, LinkOpener};
+use crate::socket::{BusSocket, SocketAddrs};
 use cluster_bus::wire::{raw_sender, raw_type};
 use cluster_bus::{Action, Event, LinkId, NodeId, NodeIp};
 use config::Settings;
@@ -39,8 +39,8 @@ const OPENING_MAX: usize = 256;
 pub(crate) const LINK_BYTES: usize = BUFFER_BYTES + size_of::<Link>();
 
 /// A request from the state machine to the bus thread.
-pub(crate) enum Task {
-    Send(LinkId, Queued),
+pub(crate) enum BusRequest {
+    Send(LinkId, QueuedMessage),
     /// Any other action. Boxed to keep queue entries small, since most are `Send`.
     Other(Box<Action>),
 }
@@ -50,20 +50,20 @@ enum LinkMessage {
     /// The link is ready for messages. `peer` is the other node's ID, if it has authenticated.
     Open {
         peer: Option<NodeId>,
-        proof: Proof,
-        ends: Ends,
+        proof: LinkSecurity,
+        ends: SocketAddrs,
     },
     /// A probe has shown that the node at the other end has the same security settings as this one.
-    Probed(NodeId, Proof),
-    Frame(Received),
+    Probed(NodeId, LinkSecurity),
+    Frame(ReceivedMessage),
     /// The link has closed. The event reports the reason to the state machine.
     Ended(Event<'static>),
 }
 
 /// A link that is open or being opened.
 struct Link {
-    frames: mpsc::UnboundedSender<Queued>,
-    unsent: Arc<Unsent>,
+    frames: mpsc::UnboundedSender<QueuedMessage>,
+    unsent: Arc<UnsentBytes>,
     task: JoinHandle<()>,
     /// The peer and local IPs of an accepted link, until its handshake completes.
     opening: Option<(NodeIp, NodeIp)>,
@@ -97,7 +97,7 @@ pub fn run(
 
 struct Bus<'s> {
     cluster: &'s Arc<Cluster>,
-    tasks: mpsc::UnboundedReceiver<Task>,
+    tasks: mpsc::UnboundedReceiver<BusRequest>,
     links: HashMap<LinkId, Link>,
     /// The authenticated links, with each peer's verified ID.
     proved_links: HashMap<LinkId, NodeId>,
@@ -165,8 +165,8 @@ impl<'s> Bus<'s> {
                     self.cluster.event(Event::Tick);
                 }
                 Some(task) = self.tasks.recv() => match task {
-                    Task::Send(link, queued) => self.send(link, queued.message),
-                    Task::Other(action) => self.perform(*action),
+                    BusRequest::Send(link, queued) => self.send(link, queued.message),
+                    BusRequest::Other(action) => self.perform(*action),
                 },
                 Some((link, message)) = self.from_links.recv() => self.handle_message(link, message),
                 Some(stream) = accepted.recv() => self.accept(stream),
@@ -206,7 +206,7 @@ impl<'s> Bus<'s> {
     }
 
     /// Adds a message to the queue of a link, or closes the link if the queue is full.
-    fn send(&mut self, link: LinkId, message: Arc<Outgoing>) {
+    fn send(&mut self, link: LinkId, message: Arc<OutgoingMessage>) {
         let Some(open) = self.links.get(&link) else {
             return self.cluster.links.forget(link);
         };
@@ -215,7 +215,7 @@ impl<'s> Bus<'s> {
             self.end(link, Event::LinkOverflowed { link });
         } else {
             // Sending fails if the link's task has exited, but the task reports that itself.
-            let _ = open.frames.send(Queued::new(message, size_of::<Queued>()));
+            let _ = open.frames.send(QueuedMessage::new(message, size_of::<QueuedMessage>()));
         }
     }
 
@@ -258,10 +258,10 @@ impl<'s> Bus<'s> {
                 });
             }
             LinkMessage::Probed(peer, proof) => self.close_outdated(peer, proof),
-            LinkMessage::Frame(Received { frame, .. }) if self.is_dropped(&frame) => {
+            LinkMessage::Frame(ReceivedMessage { frame, .. }) if self.is_dropped(&frame) => {
                 self.drop_frame(link, &frame)
             }
-            LinkMessage::Frame(Received { frame, .. }) if !self.is_from_its_sender(link, &frame) => {
+            LinkMessage::Frame(ReceivedMessage { frame, .. }) if !self.is_from_its_sender(link, &frame) => {
                 self.end(link, Event::LinkAborted { link })
             }
             LinkMessage::Frame(received) => self.receive(link, &received.frame),
@@ -304,7 +304,7 @@ impl<'s> Bus<'s> {
         let due = self.cluster.renewal.lock().tick(clock::steady_ms());
         self.close_all(due.close, "the security settings no longer allow them");
         for (link, address) in due.probe {
-            let security = Security::of(self.cluster).without_fallback();
+            let security = LinkOpener::of(self.cluster).without_fallback();
             let to_thread = self.to_thread.clone();
             tokio::spawn(async move {
                 if let Ok(opened) = security.connect(address.ip().into(), address.port()).await
@@ -318,7 +318,7 @@ impl<'s> Bus<'s> {
     }
 
     /// Closes a node's outdated links, if its latest handshake used the current security settings.
-    fn close_outdated(&mut self, peer: NodeId, proof: Proof) {
+    fn close_outdated(&mut self, peer: NodeId, proof: LinkSecurity) {
         let links = self.cluster.renewal.lock().replaced_by(peer, proof);
         self.close_all(links, format_args!("node {peer} has the current security settings too"));
     }
@@ -346,7 +346,7 @@ impl<'s> Bus<'s> {
     }
 
     fn connect(&mut self, link: LinkId, host: NodeIp, port: u16) {
-        let open = Security::of(self.cluster).connect(host, port);
+        let open = LinkOpener::of(self.cluster).connect(host, port);
         self.start(link, None, async move {
             open.await.inspect_err(|error| {
                 if !matches!(error, LinkError::Connect(_)) {
@@ -377,14 +377,14 @@ impl<'s> Bus<'s> {
 
     fn accept(&mut self, stream: TcpStream) {
         let Ok(socket) = BusSocket::new(stream) else { return };
-        let Ends { local, peer } = socket.ends;
+        let SocketAddrs { local, peer } = socket.ends;
         if self.links.values().filter(|link| link.opening.is_some()).count() >= OPENING_MAX {
             return log::verbose(&format!("Too many new cluster links. Closing the one from {peer}."));
         }
         self.accepted += 1;
         let link = LinkId::incoming(self.accepted);
         let ips = (NodeIp::from(peer.ip().to_canonical()), NodeIp::from(local.ip().to_canonical()));
-        let security = Security::of(self.cluster);
+        let security = LinkOpener::of(self.cluster);
         let failed = self.failed_addresses.clone();
         self.start(link, Some(ips), async move {
             security.accept(socket, &failed).await.inspect_err(|error| log_failure("from", peer, error))

@@ -42,7 +42,7 @@ struct LockedFile {
 }
 
 /// A version of nodes.conf. A greater serial means a newer version.
-pub(crate) struct Draft {
+pub(crate) struct ConfDraft {
     pub serial: u64,
     pub text: String,
     /// See [`Machine::set_changes`](cluster_bus::Machine::set_changes).
@@ -81,7 +81,7 @@ impl ConfFile {
 
     /// Replaces the file with a draft, unless the file is newer. It is replaced atomically, so a crash leaves
     /// either the old or the new version. Errors have the same text as in Redis.
-    pub(crate) fn save(&self, draft: &Draft) -> io::Result<()> {
+    pub(crate) fn save(&self, draft: &ConfDraft) -> io::Result<()> {
         let mut synced = self.synced.lock();
         if *synced > draft.serial || self.is_read_only {
             return Ok(());
@@ -108,7 +108,7 @@ impl ConfFile {
     /// failure.
     ///
     /// Requires: a save has succeeded.
-    pub(crate) fn write(&self, draft: &Draft) -> io::Result<()> {
+    pub(crate) fn write(&self, draft: &ConfDraft) -> io::Result<()> {
         let mut held = self.held.lock();
         if held.serial > draft.serial || self.is_read_only {
             return Ok(());
@@ -123,7 +123,7 @@ impl ConfFile {
     }
 
     /// Writes a draft to a temporary file, and locks it.
-    fn prepare(&self, draft: &Draft, extension: &str) -> io::Result<(TemporaryFile, Flock<File>)> {
+    fn prepare(&self, draft: &ConfDraft, extension: &str) -> io::Result<(TemporaryFile, Flock<File>)> {
         const OPEN: &str = "Could not open temp cluster config file";
         let path = self.path.with_extension(format!("{extension}-{}", std::process::id()));
         let mut temporary = TemporaryFile::create(path).map_err(failed(OPEN))?;
@@ -211,7 +211,7 @@ mod tests {
         for (serial, text) in [(1, "one"), (3, "three"), (2, "two")] {
             let error = open().err().expect("the file is locked");
             assert!(error.to_string().contains("nodes.conf is already used"), "{error}");
-            held.save(&Draft { serial, text: text.to_owned(), set_changes: 0 }).unwrap();
+            held.save(&ConfDraft { serial, text: text.to_owned(), set_changes: 0 }).unwrap();
         }
         drop(held);
         assert_eq!(open().unwrap().1, b"three", "the newest");
@@ -226,7 +226,7 @@ mod tests {
                 "a".repeat(40)
             )
         };
-        let draft = |serial| Draft { serial, text: text(serial), set_changes: 0 };
+        let draft = |serial| ConfDraft { serial, text: text(serial), set_changes: 0 };
         for (lost_bytes, is_overtaken, left) in
             [(0, false, 4), (0, true, 4), (2, false, 1), (text(4).len(), true, 3)]
         {
@@ -257,7 +257,7 @@ mod tests {
         std::fs::remove_file(&held.path).unwrap();
         std::fs::create_dir(&held.path).unwrap();
         let error = held
-            .save(&Draft { serial: 1, text: "text".to_owned(), set_changes: 0 })
+            .save(&ConfDraft { serial: 1, text: "text".to_owned(), set_changes: 0 })
             .expect_err("the rename must fail");
         assert_eq!(error.to_string(), "Could not rename tmp cluster config file: Is a directory");
         assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 1);

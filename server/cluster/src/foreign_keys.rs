@@ -4,7 +4,7 @@
 //! later migration would bring deleted keys back. The state machine decides when they are deleted.
 
 use crate::Cluster;
-use crate::apply::Apply;
+use crate::apply::Decision;
 use cluster_bus::{Action, Cx, Machine};
 use os::log;
 use protocol::Slot;
@@ -27,8 +27,8 @@ impl Cluster {
         let slots = self.abandon_imports();
         if !slots.is_empty() {
             // A former master that has not synced still has the files that it has loaded.
-            self.decisions.add(Apply::KeepFiles { slots: slots.clone(), was_postponed: true });
-            self.decisions.add(Apply::Action(Action::DeleteSlotKeys { slots, was_postponed: true }));
+            self.decisions.add(Decision::KeepFiles { slots: slots.clone(), was_postponed: true });
+            self.decisions.add(Decision::Action(Action::DeleteSlotKeys { slots, was_postponed: true }));
         }
         self.report_keys("replicated", Machine::account_for_inherited_keys);
     }

@@ -1,9 +1,9 @@
 //! Sends and receives the messages of an open link.
 
 use crate::identity::{open, seal};
-use crate::link_states::Unsent;
-use crate::queues::{Queued, ReceiveWindow, Received};
-use crate::secure::Opened;
+use crate::link_states::UnsentBytes;
+use crate::queues::{QueuedMessage, ReceiveWindow, ReceivedMessage};
+use crate::secure::EstablishedLink;
 use cluster_bus::wire::Deframer;
 use os::work_memory::BUS;
 use snow::StatelessTransportState;
@@ -28,10 +28,10 @@ const WRITE_BYTES: usize = 32 * 1024;
 
 /// Sends the messages of `to_send`, and calls `receive` with each message that arrives, until the link ends.
 pub(crate) async fn transfer(
-    opened: Opened,
-    to_send: UnboundedReceiver<Queued>,
-    unsent: &Unsent,
-    receive: impl FnMut(Received),
+    opened: EstablishedLink,
+    to_send: UnboundedReceiver<QueuedMessage>,
+    unsent: &UnsentBytes,
+    receive: impl FnMut(ReceivedMessage),
 ) -> io::Result<()> {
     let cipher = opened.peer.map(|peer| peer.cipher);
     let (reader, writer) = tokio::io::split(opened.stream);
@@ -53,7 +53,7 @@ async fn receive_all(
     reader: impl AsyncRead + Unpin,
     cipher: Option<&StatelessTransportState>,
     first: &[u8],
-    mut receive: impl FnMut(Received),
+    mut receive: impl FnMut(ReceivedMessage),
 ) -> io::Result<()> {
     // Encrypted messages have a length prefix, which would need its own system call without this buffer.
     let mut reader = BufReader::with_capacity(if cipher.is_some() { BUFFER_BYTES } else { 1 }, reader);
@@ -91,8 +91,8 @@ async fn read_into(deframer: &mut Deframer, reader: &mut (impl AsyncRead + Unpin
 async fn send_all(
     mut writer: impl AsyncWrite + Unpin,
     cipher: Option<&StatelessTransportState>,
-    mut to_send: UnboundedReceiver<Queued>,
-    unsent: &Unsent,
+    mut to_send: UnboundedReceiver<QueuedMessage>,
+    unsent: &UnsentBytes,
 ) -> io::Result<()> {
     let mut pieces = 0;
     while let Some(first) = to_send.recv().await {

@@ -195,7 +195,7 @@ fn parse(text: &str) -> Option<Keys> {
 }
 
 /// An authenticated connection: the ID of the node at its other end, and the keys for the messages.
-pub(crate) struct Authenticated {
+pub(crate) struct AuthenticatedPeer {
     pub node: NodeId,
     /// The secret that both nodes know.
     pub secret: Secret,
@@ -208,14 +208,14 @@ pub(crate) async fn connect(
     secret: Secret,
     own_id: NodeId,
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-) -> Result<Authenticated, HandshakeError> {
+) -> Result<AuthenticatedPeer, HandshakeError> {
     let private = identities.keys.lock().private;
     let mut noise = builder(&secret.0).prologue(GREETING)?.local_private_key(&private)?.build_initiator()?;
     send(stream, &mut noise, &[]).await?;
     let node = decrypt(&mut noise, &receive(stream).await?)?;
     let node = checked(identities, &noise, &node)?;
     send(stream, &mut noise, own_id.as_bytes()).await?;
-    Ok(Authenticated { node, secret, cipher: noise.into_stateless_transport_mode()? })
+    Ok(AuthenticatedPeer { node, secret, cipher: noise.into_stateless_transport_mode()? })
 }
 
 /// Performs the handshake of the accepting node, after [`GREETING`]. The other node must know one of the secrets.
@@ -224,7 +224,7 @@ pub(crate) async fn accept(
     secrets: &[Secret],
     own_id: NodeId,
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-) -> Result<Authenticated, HandshakeError> {
+) -> Result<AuthenticatedPeer, HandshakeError> {
     let private = identities.keys.lock().private;
     let first = receive(stream).await?;
     for &secret in secrets {
@@ -236,7 +236,7 @@ pub(crate) async fn accept(
         send(stream, &mut noise, own_id.as_bytes()).await?;
         let node = decrypt(&mut noise, &receive(stream).await?)?;
         let node = checked(identities, &noise, &node)?;
-        return Ok(Authenticated { node, secret, cipher: noise.into_stateless_transport_mode()? });
+        return Ok(AuthenticatedPeer { node, secret, cipher: noise.into_stateless_transport_mode()? });
     }
     Err(snow::Error::Decrypt.into())
 }
@@ -316,7 +316,7 @@ mod tests {
         Identities::open(&folder.path().join(name)).expect("the folder exists")
     }
 
-    type Outcome = Result<Authenticated, HandshakeError>;
+    type Outcome = Result<AuthenticatedPeer, HandshakeError>;
 
     /// Connects node `a` to node `b`. Each has an ID and a secret.
     fn shake(a: (&Identities, NodeId, &str), b: (&Identities, NodeId, &str)) -> (Outcome, Outcome) {

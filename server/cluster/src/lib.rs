@@ -37,9 +37,9 @@ pub use bus::{bind as bind_bus, run as run_bus};
 pub use cluster_bus::{HandoverProgress, RoutingTable as Routing};
 pub use endpoint::{client_kind, endpoint, preferred_endpoint, redirect_target};
 
-use apply::{Apply, Decisions};
+use apply::{Decision, DecisionQueue};
 use arc_swap::ArcSwap;
-use bus::Task;
+use bus::BusRequest;
 use cluster_bus::{
     Action, Config as BusConfig, Cx as BusCx, Event, ClientFacingInfo, LinkId, LogLevel, Machine, NodeId, NodeIp,
     NodesConf, Seed,
@@ -51,10 +51,10 @@ use link_states::LinkStates;
 use os::work_memory::BUS;
 use os::{Tls, clock, log};
 use parking_lot::Mutex;
-use queues::{Compactor, Outgoing, Queued};
-use renewal::{Proof, Renewal};
+use queues::{HeaderDeduplicator, OutgoingMessage, QueuedMessage};
+use renewal::{LinkSecurity, LinkRenewal};
 use replication::Replication;
-use saves::Saves;
+use saves::SaveState;
 use session::{Gate, HoldOwner, Mailboxes, PauseScope, Shared, Ticket, UNTIL_RELEASED};
 use stats::Stats;
 use std::collections::VecDeque;
@@ -85,13 +85,13 @@ pub struct Cluster {
     core: PartMutex<Core>,
     routing: ArcSwap<Routing>,
     /// Actions that concern sockets, for the bus thread.
-    to_bus: tokio_mpsc::UnboundedSender<Task>,
-    bus_end: Mutex<Option<tokio_mpsc::UnboundedReceiver<Task>>>,
+    to_bus: tokio_mpsc::UnboundedSender<BusRequest>,
+    bus_end: Mutex<Option<tokio_mpsc::UnboundedReceiver<BusRequest>>>,
     links: LinkStates,
     identities: Arc<Identities>,
-    renewal: Mutex<Renewal>,
+    renewal: Mutex<LinkRenewal>,
     /// Decisions that concern the dataset or the role.
-    decisions: Decisions,
+    decisions: DecisionQueue,
     conf: ConfFile,
     /// Pub/Sub messages that are waiting for their writes to be committed.
     held_messages: Mutex<VecDeque<(Ticket, Publication)>>,
@@ -109,8 +109,8 @@ pub struct Cluster {
 struct Core {
     machine: Machine,
     rng: fastrand::Rng,
-    saves: Saves,
-    compactor: Compactor,
+    saves: SaveState,
+    compactor: HeaderDeduplicator,
     /// The commit rule most recently passed to the server.
     rule: Option<cluster_bus::CommitRule>,
 }
@@ -144,7 +144,7 @@ impl Cluster {
         let routing = machine.routing();
         let has_transfers = machine.transfers().count() > 0;
         let core =
-            Core { machine, rng, saves: Saves::default(), compactor: Compactor::default(), rule: None };
+            Core { machine, rng, saves: SaveState::default(), compactor: HeaderDeduplicator::default(), rule: None };
         let cluster = Cluster {
             data,
             config: shared.config.clone(),
@@ -161,8 +161,8 @@ impl Cluster {
             bus_end: Mutex::new(Some(bus_end)),
             links: LinkStates::default(),
             identities,
-            renewal: Mutex::new(Renewal::new(settings)),
-            decisions: Decisions::default(),
+            renewal: Mutex::new(LinkRenewal::new(settings)),
+            decisions: DecisionQueue::default(),
             conf,
             held_messages: Mutex::default(),
             bus_port,
@@ -195,7 +195,7 @@ impl Cluster {
     }
 
     /// Returns how a link was secured, and whether the current settings make it outdated.
-    pub fn security_of(&self, link: LinkId) -> (Proof, bool) {
+    pub fn security_of(&self, link: LinkId) -> (LinkSecurity, bool) {
         let renewal = self.renewal.lock();
         (renewal.proof(link), renewal.is_outdated(link))
     }
@@ -212,7 +212,7 @@ impl Cluster {
 
     /// Suspends the cluster bus while `f` runs, for DEBUG SLEEP. In a synchronous shard, the bus keeps running, as
     /// during any slow command.
-    pub fn hold_still(&self, f: impl FnOnce()) {
+    pub fn suspend_bus_during(&self, f: impl FnOnce()) {
         let _core = (!self.is_synchronous()).then(|| self.core.lock());
         f();
     }
@@ -307,7 +307,7 @@ impl Cluster {
     }
 
     /// Logs an action, or passes it to the thread that performs it. Sending to the bus fails only if the process is ending.
-    fn carry_out(&self, core: &mut Core, action: Action, last: &mut Option<(Arc<[u8]>, Arc<Outgoing>)>) {
+    fn carry_out(&self, core: &mut Core, action: Action, last: &mut Option<(Arc<[u8]>, Arc<OutgoingMessage>)>) {
         match action {
             Action::Send { .. } if core.saves.forbids_messages() => {}
             Action::Log { level, text } => log::line(level_of(level), &text),
@@ -316,20 +316,20 @@ impl Cluster {
                 let (_, message) =
                     last.get_or_insert_with(|| (frame.clone(), core.compactor.compact(&frame)));
                 self.links.add(link, message.queued_bytes());
-                let _ = self.to_bus.send(Task::Send(link, Queued::new(message.clone(), size_of::<Task>())));
+                let _ = self.to_bus.send(BusRequest::Send(link, QueuedMessage::new(message.clone(), size_of::<BusRequest>())));
             }
             Action::Connect { .. }
             | Action::Close { .. }
             | Action::Resolve { .. }
             | Action::SaveConfig { .. } => {
-                let _ = self.to_bus.send(Task::Other(Box::new(action)));
+                let _ = self.to_bus.send(BusRequest::Other(Box::new(action)));
             }
             Action::DeleteSlotKeys { ref slots, was_postponed } => {
-                self.decisions.add(Apply::KeepFiles { slots: slots.clone(), was_postponed });
-                self.decisions.add(Apply::Action(action));
+                self.decisions.add(Decision::KeepFiles { slots: slots.clone(), was_postponed });
+                self.decisions.add(Decision::Action(action));
             }
             // `DeliverPublish` does not get here, because the bus thread has taken it out of the actions.
-            other => self.decisions.add(Apply::Action(other)),
+            other => self.decisions.add(Decision::Action(other)),
         }
     }
 }

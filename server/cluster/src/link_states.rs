@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// The size of the unsent messages of one link. A message counts from the decision to send it until the socket has
 /// accepted it.
 #[derive(Default)]
-pub(crate) struct Unsent(AtomicUsize);
+pub(crate) struct UnsentBytes(AtomicUsize);
 
-impl Unsent {
+impl UnsentBytes {
     pub(crate) fn bytes(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }
@@ -23,11 +23,11 @@ impl Unsent {
 }
 
 #[derive(Default)]
-pub(crate) struct LinkStates(Mutex<HashMap<LinkId, Arc<Unsent>>>);
+pub(crate) struct LinkStates(Mutex<HashMap<LinkId, Arc<UnsentBytes>>>);
 
 impl LinkStates {
     /// Returns the counter of a link, which may not be open yet.
-    pub(crate) fn unsent(&self, link: LinkId) -> Arc<Unsent> {
+    pub(crate) fn unsent(&self, link: LinkId) -> Arc<UnsentBytes> {
         self.0.lock().entry(link).or_default().clone()
     }
 

@@ -28,23 +28,23 @@ pub(crate) fn send_limit_bytes(config: &Config, data: &Dataset) -> usize {
 }
 
 /// An outgoing message, shared by all links that send it.
-pub(crate) struct Outgoing {
+pub(crate) struct OutgoingMessage {
     /// The frame, minus the bytes in `steady`.
     own: Arc<[u8]>,
-    steady: Option<Arc<SteadyHeader>>,
+    steady: Option<Arc<SharedHeader>>,
     _memory: Charge,
 }
 
 /// The [`SHARED_HEADER`] bytes that consecutive Pub/Sub messages share. They make up most of a small message.
-struct SteadyHeader {
+struct SharedHeader {
     bytes: Box<[u8]>,
     _memory: Charge,
 }
 
-impl Outgoing {
-    fn new(own: Arc<[u8]>, steady: Option<Arc<SteadyHeader>>) -> Arc<Outgoing> {
-        let _memory = BUS.charge_blocks([ARC_BYTES + own.len(), ARC_BYTES + size_of::<Outgoing>()]);
-        Arc::new(Outgoing { own, steady, _memory })
+impl OutgoingMessage {
+    fn new(own: Arc<[u8]>, steady: Option<Arc<SharedHeader>>) -> Arc<OutgoingMessage> {
+        let _memory = BUS.charge_blocks([ARC_BYTES + own.len(), ARC_BYTES + size_of::<OutgoingMessage>()]);
+        Arc::new(OutgoingMessage { own, steady, _memory })
     }
 
     /// Returns the size that counts toward a link's send limit.
@@ -60,52 +60,52 @@ impl Outgoing {
     }
 }
 
-/// Turns frames into [`Outgoing`] messages, which share their headers where they can.
+/// Turns frames into [`OutgoingMessage`] messages, which share their headers where they can.
 #[derive(Default)]
-pub(crate) struct Compactor {
-    last_header: Weak<SteadyHeader>,
+pub(crate) struct HeaderDeduplicator {
+    last_header: Weak<SharedHeader>,
 }
 
-impl Compactor {
-    pub(crate) fn compact(&mut self, frame: &Arc<[u8]>) -> Arc<Outgoing> {
+impl HeaderDeduplicator {
+    pub(crate) fn compact(&mut self, frame: &Arc<[u8]>) -> Arc<OutgoingMessage> {
         let message_type = raw_type(frame).and_then(MessageType::from_wire);
         let is_published = matches!(message_type, Some(MessageType::Publish | MessageType::PublishShard));
         if !is_published || frame.len() > COMPACTED_BYTES_MAX {
-            return Outgoing::new(frame.clone(), None);
+            return OutgoingMessage::new(frame.clone(), None);
         }
         let bytes = &frame[SHARED_HEADER];
         let steady = self.last_header.upgrade().filter(|last| *last.bytes == *bytes).unwrap_or_else(|| {
-            let _memory = BUS.charge_blocks([bytes.len(), ARC_BYTES + size_of::<SteadyHeader>()]);
-            Arc::new(SteadyHeader { bytes: bytes.into(), _memory })
+            let _memory = BUS.charge_blocks([bytes.len(), ARC_BYTES + size_of::<SharedHeader>()]);
+            Arc::new(SharedHeader { bytes: bytes.into(), _memory })
         });
         self.last_header = Arc::downgrade(&steady);
         let own = [&frame[..SHARED_HEADER.start], &frame[SHARED_HEADER.end..]].concat();
-        Outgoing::new(own.into(), Some(steady))
+        OutgoingMessage::new(own.into(), Some(steady))
     }
 }
 
 /// A message in the queue of a link.
-pub(crate) struct Queued {
-    pub message: Arc<Outgoing>,
+pub(crate) struct QueuedMessage {
+    pub message: Arc<OutgoingMessage>,
     _place: Charge,
 }
 
-impl Queued {
+impl QueuedMessage {
     /// `place_bytes` is the size of an element of the queue.
-    pub(crate) fn new(message: Arc<Outgoing>, place_bytes: usize) -> Queued {
+    pub(crate) fn new(message: Arc<OutgoingMessage>, place_bytes: usize) -> QueuedMessage {
         // The channel's bookkeeping adds about one byte per element.
-        Queued { message, _place: BUS.charge(place_bytes + 1) }
+        QueuedMessage { message, _place: BUS.charge(place_bytes + 1) }
     }
 }
 
 /// A message that waits for the state machine.
-pub(crate) struct Received {
+pub(crate) struct ReceivedMessage {
     pub frame: Box<[u8]>,
     _room: OwnedSemaphorePermit,
     _memory: Charge,
 }
 
-/// Limits the total size of one link's [`Received`] messages.
+/// Limits the total size of one link's [`ReceivedMessage`] messages.
 pub(crate) struct ReceiveWindow(Arc<Semaphore>);
 
 impl Default for ReceiveWindow {
@@ -116,10 +116,10 @@ impl Default for ReceiveWindow {
 
 impl ReceiveWindow {
     /// Waits until there is room for a message.
-    pub(crate) async fn admit(&self, frame: &[u8]) -> Received {
-        let bytes = (frame.len() + size_of::<Received>()).min(RECEIVED_BYTES_MAX);
+    pub(crate) async fn admit(&self, frame: &[u8]) -> ReceivedMessage {
+        let bytes = (frame.len() + size_of::<ReceivedMessage>()).min(RECEIVED_BYTES_MAX);
         let _room = self.0.clone().acquire_many_owned(bytes as u32).await.expect("it is never closed");
-        let _memory = BUS.charge_blocks([frame.len(), size_of::<Received>()]);
-        Received { frame: frame.into(), _room, _memory }
+        let _memory = BUS.charge_blocks([frame.len(), size_of::<ReceivedMessage>()]);
+        ReceivedMessage { frame: frame.into(), _room, _memory }
     }
 }

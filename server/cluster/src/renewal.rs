@@ -23,7 +23,7 @@ const PROBE_PAUSE_MS: (i64, i64) = (2000, 60 * 60 * 1000);
 
 /// The authentication and encryption that a link was opened with.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-pub struct Proof {
+pub struct LinkSecurity {
     /// The secret that both nodes know. `None` without authentication.
     pub secret: Option<Secret>,
     pub has_tls: bool,
@@ -31,15 +31,15 @@ pub struct Proof {
 
 /// The authentication and encryption that the settings allow for links.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Policy {
+pub(crate) struct SecurityPolicy {
     /// The accepted secrets, the preferred one first.
     pub secrets: Vec<Secret>,
     pub has_tls: bool,
     pub is_auth_required: bool,
 }
 
-impl Policy {
-    pub(crate) fn new(settings: &Settings) -> Policy {
+impl SecurityPolicy {
+    pub(crate) fn new(settings: &Settings) -> SecurityPolicy {
         let (secret, old, has_tls) =
             (&settings.cluster_secret, &settings.cluster_old_secret, settings.tls.cluster);
         let mut secrets = Vec::new();
@@ -55,24 +55,24 @@ impl Policy {
             ClusterAuth::Optional => false,
             ClusterAuth::Required => true,
         };
-        Policy { secrets, has_tls, is_auth_required }
+        SecurityPolicy { secrets, has_tls, is_auth_required }
     }
 
     /// Returns the secrets to try, followed by `None` if unauthenticated links are allowed.
-    pub(crate) fn ways(&self) -> impl Iterator<Item = Option<Secret>> {
+    pub(crate) fn auth_methods(&self) -> impl Iterator<Item = Option<Secret>> {
         self.secrets.iter().copied().map(Some).chain((!self.is_auth_required).then_some(None))
     }
 
-    pub(crate) fn without_fallback(mut self) -> Policy {
+    pub(crate) fn without_fallback(mut self) -> SecurityPolicy {
         self.secrets.truncate(1);
-        Policy { is_auth_required: true, ..self }
+        SecurityPolicy { is_auth_required: true, ..self }
     }
 
-    fn best(&self) -> Proof {
-        Proof { secret: self.secrets.first().copied(), has_tls: self.has_tls }
+    fn best(&self) -> LinkSecurity {
+        LinkSecurity { secret: self.secrets.first().copied(), has_tls: self.has_tls }
     }
 
-    fn knows_secret_of(&self, proof: Proof) -> bool {
+    fn knows_secret_of(&self, proof: LinkSecurity) -> bool {
         proof.secret.is_some_and(|secret| self.secrets.contains(&secret))
     }
 }
@@ -80,12 +80,12 @@ impl Policy {
 struct OpenLink {
     /// The peer's authenticated ID, or else the ID in its messages.
     node: Option<NodeId>,
-    proof: Proof,
+    proof: LinkSecurity,
     /// Where and when to probe the other node. `None` for an accepted link.
-    probes: Option<Probes>,
+    probes: Option<ProbeSchedule>,
 }
 
-struct Probes {
+struct ProbeSchedule {
     address: SocketAddr,
     next_ms: i64,
     pause_ms: i64,
@@ -93,14 +93,14 @@ struct Probes {
 
 /// What the bus thread must do at a tick.
 #[derive(Default, PartialEq, Eq, Debug)]
-pub(crate) struct Due {
+pub(crate) struct RenewalActions {
     pub close: Vec<LinkId>,
     pub probe: Vec<(LinkId, SocketAddr)>,
 }
 
 /// Tracks the open links, and finds those that do not match the current security settings.
-pub(crate) struct Renewal {
-    policy: Policy,
+pub(crate) struct LinkRenewal {
+    policy: SecurityPolicy,
     auth: ClusterAuth,
     /// Links that the policy forbids are kept until this time.
     grace_until_ms: i64,
@@ -109,17 +109,17 @@ pub(crate) struct Renewal {
     is_settled: bool,
 }
 
-impl Renewal {
-    pub(crate) fn new(settings: &Settings) -> Renewal {
-        let policy = Policy::new(settings);
+impl LinkRenewal {
+    pub(crate) fn new(settings: &Settings) -> LinkRenewal {
+        let policy = SecurityPolicy::new(settings);
         let auth = settings.cluster_auth;
-        Renewal { policy, auth, grace_until_ms: i64::MIN, links: HashMap::new(), is_settled: true }
+        LinkRenewal { policy, auth, grace_until_ms: i64::MIN, links: HashMap::new(), is_settled: true }
     }
 
     /// Applies the settings after CONFIG SET. A new secret or TLS mode starts the grace period, and any other security
     /// change ends it.
     pub(crate) fn reconfigure(&mut self, settings: &Settings, now_ms: i64) {
-        let policy = Policy::new(settings);
+        let policy = SecurityPolicy::new(settings);
         if policy.best() != self.policy.best() {
             self.grace_until_ms = now_ms + GRACE_MS;
         } else if policy != self.policy || settings.cluster_auth != self.auth {
@@ -139,12 +139,12 @@ impl Renewal {
         &mut self,
         link: LinkId,
         node: Option<NodeId>,
-        proof: Proof,
+        proof: LinkSecurity,
         address: Option<SocketAddr>,
         now_ms: i64,
     ) {
         let pause_ms = PROBE_PAUSE_MS.0;
-        let probes = address.map(|address| Probes { address, next_ms: now_ms + pause_ms, pause_ms });
+        let probes = address.map(|address| ProbeSchedule { address, next_ms: now_ms + pause_ms, pause_ms });
         self.is_settled = false;
         self.links.insert(link, OpenLink { node, proof, probes });
     }
@@ -161,8 +161,8 @@ impl Renewal {
     }
 
     /// Returns how a link is secured. A link that is not open yet counts as unsecured.
-    pub(crate) fn proof(&self, link: LinkId) -> Proof {
-        self.links.get(&link).map_or_else(Proof::default, |link| link.proof)
+    pub(crate) fn proof(&self, link: LinkId) -> LinkSecurity {
+        self.links.get(&link).map_or_else(LinkSecurity::default, |link| link.proof)
     }
 
     /// Whether a link's security differs from what the current settings prefer.
@@ -171,7 +171,7 @@ impl Renewal {
     }
 
     /// Returns the links to close after a handshake with a node has succeeded.
-    pub(crate) fn replaced_by(&self, node: NodeId, proof: Proof) -> Vec<LinkId> {
+    pub(crate) fn replaced_by(&self, node: NodeId, proof: LinkSecurity) -> Vec<LinkId> {
         if proof != self.policy.best() {
             return Vec::new();
         }
@@ -179,14 +179,14 @@ impl Renewal {
         outdated.map(|(id, _)| *id).collect()
     }
 
-    pub(crate) fn tick(&mut self, now_ms: i64) -> Due {
+    pub(crate) fn tick(&mut self, now_ms: i64) -> RenewalActions {
         let best = self.policy.best();
         self.is_settled = self.is_settled || self.links.values().all(|link| link.proof == best);
         if self.is_settled {
-            return Due::default();
+            return RenewalActions::default();
         }
         let ended = self.links.iter().filter(|(_, link)| link.proof != best && self.must_end(link, now_ms));
-        let mut due = Due { close: ended.map(|(id, _)| *id).collect(), probe: Vec::new() };
+        let mut due = RenewalActions { close: ended.map(|(id, _)| *id).collect(), probe: Vec::new() };
         for (id, link) in &mut self.links {
             if let Some(probes) = &mut link.probes
                 && link.proof != best
@@ -228,17 +228,17 @@ mod tests {
         Settings { cluster_secret: secret.to_owned(), cluster_auth: auth, ..defaults }
     }
 
-    fn proof(secret: &str) -> Proof {
-        Proof { secret: Some(Secret::new(secret)), has_tls: false }
+    fn proof(secret: &str) -> LinkSecurity {
+        LinkSecurity { secret: Some(Secret::new(secret)), has_tls: false }
     }
 
     /// Returns a node with both links to another one, whose secret has changed from `a` to `b` at the time 0.
-    fn after_change(auth: ClusterAuth) -> (Renewal, NodeId, [LinkId; 2]) {
+    fn after_change(auth: ClusterAuth) -> (LinkRenewal, NodeId, [LinkId; 2]) {
         let node = NodeId::random(&mut fastrand::Rng::with_seed(1));
-        let (mut renewal, links) = (Renewal::new(&settings("a", auth)), [1, 2].map(LinkId::incoming));
+        let (mut renewal, links) = (LinkRenewal::new(&settings("a", auth)), [1, 2].map(LinkId::incoming));
         renewal.add(links[0], Some(node), proof("a"), Some(ADDRESS), 0);
         renewal.add(links[1], Some(node), proof("a"), None, 0);
-        assert_eq!(renewal.tick(GRACE_MS), Due::default());
+        assert_eq!(renewal.tick(GRACE_MS), RenewalActions::default());
         renewal.reconfigure(&settings("b", auth), 0);
         (renewal, node, links)
     }

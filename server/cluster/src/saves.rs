@@ -7,7 +7,7 @@
 //! would then make the node look dead. Such a node saves in the background instead, and meanwhile holds back its
 //! actions, except for lease messages.
 
-use crate::conf_file::Draft;
+use crate::conf_file::ConfDraft;
 use crate::{Cluster, Core};
 use cluster_bus::wire::ShortMessage;
 use cluster_bus::{Action, Cx as BusCx, Machine};
@@ -21,7 +21,7 @@ const HELD_MAX_BYTES: usize = 8 << 20;
 
 /// The progress of saving nodes.conf. Each version of the file is a *draft*, identified by a serial number.
 #[derive(Default)]
-pub(crate) struct Saves {
+pub(crate) struct SaveState {
     drafted: u64,
     /// The latest draft whose save has finished, successfully or not.
     ended: u64,
@@ -43,7 +43,7 @@ pub(crate) struct Saves {
     is_bus_polling: bool,
 }
 
-impl Saves {
+impl SaveState {
     pub(crate) fn is_awaited(&self) -> bool {
         self.ended < self.awaited
     }
@@ -77,10 +77,10 @@ impl Core {
         self.saves.is_awaited() || self.machine.set_changes() > self.saves.set_changes
     }
 
-    pub(crate) fn draft(&mut self) -> Draft {
+    pub(crate) fn draft(&mut self) -> ConfDraft {
         self.saves.drafted += 1;
         self.saves.is_behind = false;
-        Draft {
+        ConfDraft {
             serial: self.saves.drafted,
             text: self.machine.nodes_conf_text(),
             set_changes: self.machine.set_changes(),
@@ -185,7 +185,7 @@ impl Cluster {
         self.note_saved(core, &draft, &self.conf.save(&draft));
     }
 
-    fn note_saved(&self, core: &mut Core, draft: &Draft, result: &io::Result<()>) {
+    fn note_saved(&self, core: &mut Core, draft: &ConfDraft, result: &io::Result<()>) {
         let saves = &mut core.saves;
         match result {
             Ok(()) => {

@@ -7,12 +7,12 @@
 //! ```
 //!
 //! A node rejects a handshake by closing the connection. The connecting node then reconnects, and tries the next
-//! authentication method that its [`Policy`] allows.
+//! authentication method that its [`SecurityPolicy`] allows.
 
 use crate::Cluster;
-use crate::identity::{self, Authenticated, GREETING, HandshakeError, Identities, Secret};
-use crate::renewal::{Policy, Proof};
-use crate::socket::{BusSocket, Ends};
+use crate::identity::{self, AuthenticatedPeer, GREETING, HandshakeError, Identities, Secret};
+use crate::renewal::{SecurityPolicy, LinkSecurity};
+use crate::socket::{BusSocket, SocketAddrs};
 use cluster_bus::{NodeId, NodeIp};
 use config::Settings;
 use parking_lot::Mutex;
@@ -37,23 +37,23 @@ pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
 /// A link that is ready for messages.
-pub(crate) struct Opened {
+pub(crate) struct EstablishedLink {
     pub stream: Box<dyn Stream>,
-    pub ends: Ends,
+    pub ends: SocketAddrs,
     /// `None` for an unauthenticated peer, such as Redis or Valkey.
-    pub peer: Option<Authenticated>,
+    pub peer: Option<AuthenticatedPeer>,
     /// The beginning of the peer's first message, which was read to find out whether the peer authenticates.
     pub first: Vec<u8>,
     pub has_tls: bool,
 }
 
-impl Opened {
-    pub(crate) fn proof(&self) -> Proof {
-        Proof { secret: self.peer.as_ref().map(|peer| peer.secret), has_tls: self.has_tls }
+impl EstablishedLink {
+    pub(crate) fn proof(&self) -> LinkSecurity {
+        LinkSecurity { secret: self.peer.as_ref().map(|peer| peer.secret), has_tls: self.has_tls }
     }
 }
 
-pub(crate) type LinkResult = Result<Opened, LinkError>;
+pub(crate) type LinkResult = Result<EstablishedLink, LinkError>;
 
 #[derive(Debug, Error)]
 pub(crate) enum LinkError {
@@ -91,33 +91,33 @@ impl FailedAddresses {
 }
 
 /// Opens and accepts links, using a snapshot of the security settings.
-pub(crate) struct Security {
+pub(crate) struct LinkOpener {
     identities: Arc<Identities>,
     own_id: NodeId,
     settings: Arc<Settings>,
-    policy: Policy,
+    policy: SecurityPolicy,
     tls: Option<(Arc<ClientConfig>, Arc<ServerConfig>)>,
 }
 
-impl Security {
-    pub(crate) fn of(cluster: &Cluster) -> Security {
+impl LinkOpener {
+    pub(crate) fn of(cluster: &Cluster) -> LinkOpener {
         let own_id = cluster.view(|machine| machine.my_id());
         let identities = cluster.identities.clone();
         let settings = cluster.config.settings_shared();
         let context = cluster.tls.context().filter(|_| settings.tls.cluster);
         let tls = context.map(|context| (context.bus_client.clone(), context.bus_server.clone()));
-        Security { identities, own_id, policy: Policy::new(&settings), settings, tls }
+        LinkOpener { identities, own_id, policy: SecurityPolicy::new(&settings), settings, tls }
     }
 
     /// Restricts authentication to the preferred secret.
-    pub(crate) fn without_fallback(self) -> Security {
-        Security { policy: self.policy.without_fallback(), ..self }
+    pub(crate) fn without_fallback(self) -> LinkOpener {
+        LinkOpener { policy: self.policy.without_fallback(), ..self }
     }
 
     /// Opens a connection to another node, for a link or for a probe.
     pub(crate) async fn connect(self, host: NodeIp, port: u16) -> LinkResult {
         let mut result = Err(LinkError::Unauthenticated);
-        for secret in self.policy.ways() {
+        for secret in self.policy.auth_methods() {
             let stream =
                 BusSocket::connect(host.as_str(), port, &self.settings).await.map_err(LinkError::Connect)?;
             result = limited(self.connect_with(stream, secret)).await;
@@ -149,7 +149,7 @@ impl Security {
         } else if self.policy.is_auth_required {
             return Err(LinkError::Unauthenticated);
         }
-        Ok(Opened { stream, ends, peer, first: Vec::new(), has_tls: self.policy.has_tls })
+        Ok(EstablishedLink { stream, ends, peer, first: Vec::new(), has_tls: self.policy.has_tls })
     }
 
     /// Opens a link on a socket that this node has accepted.
@@ -187,8 +187,8 @@ impl Security {
     }
 
     /// Detects whether the connecting node wants to authenticate, and if so performs the handshake.
-    async fn identify(&self, mut stream: Box<dyn Stream>, ends: Ends) -> LinkResult {
-        let Policy { secrets, has_tls, is_auth_required } = &self.policy;
+    async fn identify(&self, mut stream: Box<dyn Stream>, ends: SocketAddrs) -> LinkResult {
+        let SecurityPolicy { secrets, has_tls, is_auth_required } = &self.policy;
         let mut first = vec![0; GREETING.len()];
         stream.read_exact(&mut first).await?;
         if first == GREETING {
@@ -197,11 +197,11 @@ impl Security {
             }
             self.identities.save_own_key().await;
             let peer = identity::accept(&self.identities, secrets, self.own_id, &mut stream).await?;
-            return Ok(Opened { stream, ends, peer: Some(peer), first: Vec::new(), has_tls: *has_tls });
+            return Ok(EstablishedLink { stream, ends, peer: Some(peer), first: Vec::new(), has_tls: *has_tls });
         }
         match is_auth_required {
             true => Err(LinkError::Unauthenticated),
-            false => Ok(Opened { stream, ends, peer: None, first, has_tls: *has_tls }),
+            false => Ok(EstablishedLink { stream, ends, peer: None, first, has_tls: *has_tls }),
         }
     }
 }

@@ -20,12 +20,12 @@ pub(crate) struct BusSocket {
     /// The errno that ended the connection. It is stored because the kernel reports it only once, and later reads would
     /// look like a graceful close.
     failure: Option<i32>,
-    pub ends: Ends,
+    pub ends: SocketAddrs,
 }
 
 /// The addresses of a connection.
 #[derive(Clone, Copy)]
-pub(crate) struct Ends {
+pub(crate) struct SocketAddrs {
     pub local: SocketAddr,
     pub peer: SocketAddr,
 }
@@ -33,7 +33,7 @@ pub(crate) struct Ends {
 impl BusSocket {
     pub(crate) fn new(stream: TcpStream) -> io::Result<BusSocket> {
         stream.set_nodelay(true)?;
-        let ends = Ends { local: stream.local_addr()?, peer: stream.peer_addr()? };
+        let ends = SocketAddrs { local: stream.local_addr()?, peer: stream.peer_addr()? };
         Ok(BusSocket { stream, failure: None, ends })
     }
 

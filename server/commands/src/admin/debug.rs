@@ -386,7 +386,7 @@ fn sleep(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         std::str::from_utf8(args.bytes()?).ok().and_then(|text| text.parse().ok()).unwrap_or(0.0);
     let sleep = || std::thread::sleep(Duration::try_from_secs_f64(seconds).unwrap_or_default());
     match &cx.server.cluster {
-        Some(cluster) => cluster.hold_still(sleep),
+        Some(cluster) => cluster.suspend_bus_during(sleep),
         None => sleep(),
     }
     cx.reply.ok();
