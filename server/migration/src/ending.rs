@@ -1,16 +1,16 @@
 //! Finishes a migration: waits until slot ownership is decided, then deletes the keys in slots that this node does not
 //! own.
 
-use crate::Task;
+use crate::JobContext;
 use crate::job::{Failure, Operation, State};
-use crate::readers::{Backoff, Pace};
+use crate::readers::{Backoff, Throttle};
 use cluster_bus::{ReplicaKinds, Stage};
 use store::{SlotDeletion, encode_syncslots};
 
 /// The number of keys deleted per step.
 const STEP_KEYS: usize = 1000;
 
-impl Task<'_> {
+impl JobContext<'_> {
     /// Aborts the migration, unless it is too late to abort.
     pub(crate) fn give_up(&self, failure: Failure) {
         self.job.fail(failure);
@@ -106,7 +106,7 @@ impl Task<'_> {
     /// Deletes the keys in the job's slots that this node does not own. Returns early if this node becomes a replica.
     pub(crate) fn delete_keys(&self) {
         let _reprieve = self.data.eviction().reprieve();
-        let mut pace = Pace::default();
+        let mut pace = Throttle::default();
         let mut backoff = Backoff::default();
         let mut deletions = self.job.slots.iter().map(SlotDeletion::new).peekable();
         while deletions.peek().is_some() && self.stage().is_some() {

@@ -7,14 +7,14 @@
 //!  sent        snapshot of 1, then each write to 1 from its offset on; likewise for 2 and 3
 //! ```
 
-use crate::Task;
+use crate::JobContext;
 use crate::job::{Failure, State, log_job};
 use crate::link::{
     BYTES, CATALOG, Link, Message, STORED_BYTES, STORED_VOLATILE_BYTES, TICK_MS, VOLATILE_BYTES,
 };
 use crate::readers::Backoff;
-use crate::room::Size;
-use crate::writes::{PIECE_BYTES, Writes};
+use crate::room::MemorySize;
+use crate::writes::{PIECE_BYTES, PendingWrites};
 use cluster_bus::Stage;
 use disk::SlotSnapshots;
 use keyspace::Entry;
@@ -35,7 +35,7 @@ const HOLD_LAG_BYTES: u64 = 256 * 1024;
 const WORK_BYTES: usize = SLOT_COUNT * size_of::<u64>() + 6 * PIECE_BYTES;
 
 struct Export<'t> {
-    task: &'t Task<'t>,
+    task: &'t JobContext<'t>,
     out: Output<'t>,
     /// The database that is selected on the connection.
     db: Option<usize>,
@@ -44,18 +44,18 @@ struct Export<'t> {
 /// The buffered output of the connection.
 struct Output<'t> {
     link: Link<'t>,
-    watch: Watch<'t>,
+    watch: ExportMonitor<'t>,
     buffer: Vec<u8>,
 }
 
 /// Collects new writes and checks for failure while an export waits.
-struct Watch<'t> {
-    task: &'t Task<'t>,
-    writes: Writes<'t>,
+struct ExportMonitor<'t> {
+    task: &'t JobContext<'t>,
+    writes: PendingWrites<'t>,
     held_since: Option<Instant>,
 }
 
-impl Task<'_> {
+impl JobContext<'_> {
     pub(crate) fn export(&self) {
         let _work = QUEUED.charge(WORK_BYTES);
         let job = self.job;
@@ -65,7 +65,7 @@ impl Task<'_> {
                 match export.send_all() {
                     Ok(()) => export.await_decision(),
                     Err(failure @ Failure::Disconnected(_)) => {
-                        let failure = export.out.link.last_words().unwrap_or(failure);
+                        let failure = export.out.link.read_final_error().unwrap_or(failure);
                         self.give_up(export.with_module_key(failure))
                     }
                     Err(failure @ Failure::Other(_)) => self.give_up(export.with_module_key(failure)),
@@ -92,7 +92,7 @@ impl Task<'_> {
     }
 
     fn establish(&self) -> Result<Export<'_>, Failure> {
-        let measure = |memory_bytes| -> Size {
+        let measure = |memory_bytes| -> MemorySize {
             self.sizes_by(self.job.slots.iter(), memory_bytes)
                 .take_while(|_| self.job.failure().is_none())
                 .sum()
@@ -117,7 +117,7 @@ impl Task<'_> {
         log.forget_db();
         let cursor = log.cursor_at(log.end()).map_err(|_| Failure::Demoted)?;
         drop(exclusive);
-        let watch = Watch { task: self, writes: Writes::new(log, cursor), held_since: None };
+        let watch = ExportMonitor { task: self, writes: PendingWrites::new(log, cursor), held_since: None };
         Ok(Export { task: self, db: None, out: Output { link, watch, buffer: Vec::new() } })
     }
 
@@ -132,7 +132,7 @@ impl Task<'_> {
 impl Export<'_> {
     /// Extends a failure message with an example key, if some key needs a module that the target has not reported.
     fn with_module_key(&self, failure: Failure) -> Failure {
-        let Task { job, data, .. } = self.task;
+        let JobContext { job, data, .. } = self.task;
         let first_key = |module| {
             data.keyspace().dbs().iter().find_map(|db| {
                 let mut slots = job.slots.iter().filter(|&slot| db.key_count(slot) > 0);
@@ -149,7 +149,7 @@ impl Export<'_> {
 
     /// Runs the export up to and including FAILOVER-GRANTED.
     fn send_all(&mut self) -> Result<(), Failure> {
-        let Task { job, cluster, data, .. } = self.task;
+        let JobContext { job, cluster, data, .. } = self.task;
         let name = &self.task.job.name;
         job.set_state(State::Snapshotting);
         self.send_snapshot()?;
@@ -216,7 +216,7 @@ impl Export<'_> {
     }
 
     fn send_snapshot(&mut self) -> Result<(), Failure> {
-        let Task { job, data, disk, .. } = self.task;
+        let JobContext { job, data, disk, .. } = self.task;
         job.keys_total.store(job.slots.iter().map(|slot| data.keys_in_slot(slot) as u64).sum(), Relaxed);
         let mut snapshots = disk.snapshots().of_slots();
         for slot in job.slots.iter() {
@@ -312,7 +312,7 @@ impl Export<'_> {
     }
 }
 
-impl Watch<'_> {
+impl ExportMonitor<'_> {
     fn is_overdue(&self) -> bool {
         let timeout =
             Duration::from_millis(self.task.config.settings().cluster_manual_failover_timeout_ms as u64);
@@ -368,7 +368,7 @@ impl Output<'_> {
 impl Write for Output<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.add(bytes).map(|()| bytes.len()).map_err(|failure| {
-            let told = matches!(failure, Failure::Disconnected(_)).then(|| self.link.last_words()).flatten();
+            let told = matches!(failure, Failure::Disconnected(_)).then(|| self.link.read_final_error()).flatten();
             self.watch.task.job.fail(told.unwrap_or(failure));
             io::ErrorKind::Other.into()
         })

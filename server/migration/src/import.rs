@@ -1,10 +1,10 @@
 //! The target side of a migration: applies the source's commands to slots that are hidden from clients, and logs them
 //! for the replicas and the AOF.
 
-use crate::Task;
+use crate::JobContext;
 use crate::job::{Failure, State, log_job};
 use crate::link::{Link, Message, TICK_MS, USAGE};
-use crate::readers::{Backoff, Pace};
+use crate::readers::{Backoff, Throttle};
 use cluster_bus::Stage;
 use os::{Socket, clock, log};
 use persistence::aof::wrapped::Plan;
@@ -30,7 +30,7 @@ pub trait Applier {
         argv: Argv<'_>,
         slot: Option<Slot>,
         exclusive: Option<&mut dyn ExclusiveAccess>,
-    ) -> Applied;
+    ) -> ApplyResult;
 
     fn select_first_db(&mut self);
 
@@ -41,7 +41,7 @@ pub trait Applier {
     fn end_batch(&mut self);
 }
 
-pub enum Applied {
+pub enum ApplyResult {
     Done,
     /// The command did not run, and must be retried with exclusive access.
     NeedsExclusive,
@@ -58,7 +58,7 @@ struct Progress {
 }
 
 struct Import<'t> {
-    task: &'t Task<'t>,
+    task: &'t JobContext<'t>,
     link: Link<'t>,
     applier: Box<dyn Applier + Send>,
     has_keys: bool,
@@ -78,7 +78,7 @@ struct Import<'t> {
     counted_ms: i64,
 }
 
-impl Task<'_> {
+impl JobContext<'_> {
     pub(crate) fn import(&self, socket: Socket, applier: Box<dyn Applier + Send>) {
         let mut link = Link::new(self, socket);
         if let Err(failure) = self.begin_import() {
@@ -155,8 +155,8 @@ fn unsaved() -> Failure {
 impl Import<'_> {
     /// Applies the source's commands up to FAILOVER-GRANTED, and waits until this shard has all of them.
     fn receive_all(&mut self) -> Result<(), Failure> {
-        let Task { job, data, cluster, .. } = self.task;
-        let mut pace = Pace::default();
+        let JobContext { job, data, cluster, .. } = self.task;
+        let mut pace = Throttle::default();
         self.link.write_unchecked(b"+OK\r\n")?;
         // Wait until the replicas know about the import, because the bus can be slower than the replication stream. A
         // replica that is promoted must know to delete the imported keys.
@@ -299,7 +299,7 @@ impl Import<'_> {
 
     /// Whether the replicas or the search indexes have come closer to the end of the snapshot within the node timeout.
     fn makes_progress(&mut self, offset: u64) -> bool {
-        let Task { data, replication, .. } = self.task;
+        let JobContext { data, replication, .. } = self.task;
         let now_ms = clock::steady_ms();
         let replicas = replication.replicas().iter().map(|replica| replica.acked_offset.min(offset)).sum();
         let progress = Progress { replicas, indexes: data.indexes().progress() };
@@ -326,7 +326,7 @@ impl Import<'_> {
     /// Whether the imported keys still have to be saved before the source may delete its copy. Starts a save if
     /// necessary.
     fn awaits_save(&mut self) -> Result<bool, Failure> {
-        let Task { data, disk, .. } = self.task;
+        let JobContext { data, disk, .. } = self.task;
         let settings = self.task.settings();
         let saves = disk.saves();
         let aof = disk.aof();
@@ -398,7 +398,7 @@ impl Import<'_> {
     }
 
     fn check_memory(&mut self) -> Result<(), Failure> {
-        let Task { data, job, .. } = self.task;
+        let JobContext { data, job, .. } = self.task;
         let now_ms = clock::steady_ms();
         if now_ms - self.counted_ms >= COUNT_INTERVAL_MS {
             self.counted_ms = now_ms;
@@ -441,7 +441,7 @@ impl Import<'_> {
                     task.add_library(argv);
                     continue;
                 }
-                _ if is(b"CLUSTER") => match peer.hear(task, argv) {
+                _ if is(b"CLUSTER") => match peer.process_command(task, argv) {
                     Ok(None) => continue,
                     result => break result,
                 },
@@ -460,7 +460,7 @@ impl Import<'_> {
             }
             self.has_keys |= slot.is_some();
             let mut applied = self.applier.apply(argv, slot, None);
-            if let Applied::NeedsExclusive = applied {
+            if let ApplyResult::NeedsExclusive = applied {
                 if let Some(step) = step.take() {
                 task.leave(step);
                 }
@@ -469,7 +469,7 @@ impl Import<'_> {
                 self.applier.begin_batch();
                 applied = self.applier.apply(argv, slot, Some(&mut exclusive));
             }
-            if let Applied::Failed(error) = applied {
+            if let ApplyResult::Failed(error) = applied {
                 break Err(refused(argv, &error));
             }
         };

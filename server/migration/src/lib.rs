@@ -20,14 +20,14 @@ mod usage;
 mod writes;
 mod export;
 
-pub use import::{Applied, Applier};
+pub use import::{ApplyResult, Applier};
 pub use job::{Job, Operation, State};
 
 use cluster::Cluster;
 use cluster_bus::{CommandError, MigrationId, NodeId, SlotSet, Stage, Transfer};
 use config::{Config, Settings};
 use disk::Disk;
-use gains::Gains;
+use gains::SlotGainSaver;
 use job::Failure;
 use os::{Socket, Tls, clock};
 use parking_lot::Mutex;
@@ -54,7 +54,7 @@ pub struct Migrations {
     jobs: Mutex<VecDeque<Arc<Job>>>,
     /// Counters from finished threads, kept for reuse.
     idle_stats: Mutex<Vec<Arc<ThreadStats>>>,
-    gains: Mutex<Gains>,
+    gains: Mutex<SlotGainSaver>,
     totals: Mutex<Totals>,
 }
 
@@ -69,7 +69,7 @@ pub struct Totals {
 }
 
 /// The context of a job's thread: the job, and the server components that it uses.
-struct Task<'a> {
+struct JobContext<'a> {
     migrations: &'a Migrations,
     data: &'a Dataset,
     config: &'a Config,
@@ -97,7 +97,7 @@ impl Migrations {
             gate: shared.gate.clone(),
             tls,
             replication,
-            gains: Mutex::new(Gains::new(cluster.routing())),
+            gains: Mutex::new(SlotGainSaver::new(cluster.routing())),
             disk,
             cluster,
             jobs: Mutex::default(),
@@ -259,7 +259,7 @@ impl Migrations {
         self: &Arc<Self>,
         jobs: &mut VecDeque<Arc<Job>>,
         job: Job,
-        work: impl FnOnce(&Task<'_>) + Send + 'static,
+        work: impl FnOnce(&JobContext<'_>) + Send + 'static,
     ) {
         let job = Arc::new(job);
         jobs.push_front(job.clone());
@@ -270,7 +270,7 @@ impl Migrations {
             let job = &*own;
             let stats = migrations.borrow_stats();
             let Migrations { data, config, gate, disk, replication, cluster, .. } = migrations;
-            let task = Task { migrations, data, config, gate, disk, replication, cluster, job, stats };
+            let task = JobContext { migrations, data, config, gate, disk, replication, cluster, job, stats };
             work(&task);
             migrations.return_stats(task.stats);
         });
@@ -287,7 +287,7 @@ impl Migrations {
     }
 }
 
-impl Task<'_> {
+impl JobContext<'_> {
     /// Registers the migration with the state machine, first waiting for any earlier migration of its slots.
     fn begin(&self, stage: Stage) -> Result<(), Failure> {
         let until_ms = clock::steady_ms() + self.settings().repl_timeout_seconds as i64 * 1000;

@@ -1,9 +1,9 @@
 //! A migration's connection, used by the job's thread. Both sides send commands, and only the handshake has replies.
 
-use crate::Task;
+use crate::JobContext;
 use crate::job::{Failure, Operation};
-use crate::room::Size;
-use crate::stream::Commands;
+use crate::room::MemorySize;
+use crate::stream::CommandBuffer;
 use config::strerror;
 use nix::poll::PollFlags;
 use os::{Socket, clock, log};
@@ -25,7 +25,7 @@ const MESSAGES_MAX_BYTES: usize = 64 * 1024;
 const HANDOVER: &[u8] = b"balas-handover";
 /// Capability: the target wants the keys' [LRU/LFU data](crate::usage).
 pub(crate) const USAGE: &str = "balas-usage";
-/// Prefixes for the numbers that report the [`Size`] of the source's keys.
+/// Prefixes for the numbers that report the [`MemorySize`] of the source's keys.
 pub(crate) const BYTES: &str = "balas-bytes=";
 pub(crate) const VOLATILE_BYTES: &str = "balas-volatile-bytes=";
 /// The same sizes for a target that compresses strings.
@@ -47,10 +47,10 @@ pub(crate) enum Message {
 }
 
 pub(crate) struct Link<'t> {
-    task: &'t Task<'t>,
+    task: &'t JobContext<'t>,
     pub socket: Socket,
-    pub input: Commands,
-    pub peer: Introduction,
+    pub input: CommandBuffer,
+    pub peer: PeerInfo,
     /// Keeps the write log Valkey-compatible during an export, until the target identifies itself as Balas.
     pub valkey_reader: Option<replication::ValkeyReader>,
     /// A message that has arrived during a write.
@@ -62,20 +62,20 @@ pub(crate) struct Link<'t> {
 
 /// The capabilities and sizes that the peer has reported.
 #[derive(Default)]
-pub(crate) struct Introduction {
+pub(crate) struct PeerInfo {
     pub is_balas: bool,
     /// The peer's modules. Only Balas reports them.
     pub modules: Modules,
     pub wants_usage: bool,
     /// The size of the source's keys, or zero if not reported.
-    pub size: Size,
+    pub size: MemorySize,
     /// The latest version of the source's search index catalog. Zero if it has no indexes, or did not report a version.
     pub catalog_version: u64,
 }
 
-impl Introduction {
+impl PeerInfo {
     /// Processes a SYNCSLOTS command from the peer. Returns its message, or `None` if the caller need not act on it.
-    pub(crate) fn hear(&mut self, task: &Task<'_>, argv: Argv<'_>) -> Result<Option<Message>, Failure> {
+    pub(crate) fn process_command(&mut self, task: &JobContext<'_>, argv: Argv<'_>) -> Result<Option<Message>, Failure> {
         let is = |at: usize, word: &[u8]| at < argv.len() && argv.get(at).eq_ignore_ascii_case(word);
         if !is(0, b"CLUSTER") || !is(1, b"SYNCSLOTS") {
             return Err(Failure::UnexpectedMessage);
@@ -90,7 +90,7 @@ impl Introduction {
             let stored = number(STORED_BYTES).zip(number(STORED_VOLATILE_BYTES));
             let stored = stored.filter(|_| task.data.keyspace().compression().is_on());
             if let Some((bytes, volatile_bytes)) = stored.or(number(BYTES).zip(number(VOLATILE_BYTES))) {
-                self.size = Size { bytes, volatile_bytes };
+                self.size = MemorySize { bytes, volatile_bytes };
             }
             return Ok(None);
         }
@@ -110,10 +110,10 @@ impl Introduction {
 }
 
 impl<'t> Link<'t> {
-    pub(crate) fn new(task: &'t Task<'t>, socket: Socket) -> Link<'t> {
+    pub(crate) fn new(task: &'t JobContext<'t>, socket: Socket) -> Link<'t> {
         let now_ms = clock::steady_ms();
-        let input = Commands::default();
-        let peer = Introduction::default();
+        let input = CommandBuffer::default();
+        let peer = PeerInfo::default();
         Link {
             task,
             socket,
@@ -127,7 +127,7 @@ impl<'t> Link<'t> {
     }
 
     /// Connects to the other node, logs in, and sends CLUSTER SYNCSLOTS with these arguments and the slots of the job.
-    pub(crate) fn open(task: &'t Task<'t>, head: &[&[u8]]) -> Result<Link<'t>, Failure> {
+    pub(crate) fn open(task: &'t JobContext<'t>, head: &[&[u8]]) -> Result<Link<'t>, Failure> {
         let job = task.job;
         let other = job.operation.peer();
         let failed = |step: &str, reply: &str| {
@@ -190,7 +190,7 @@ impl<'t> Link<'t> {
     /// response to each.
     fn parse_messages(&mut self) -> Result<(), Failure> {
         while let Some((argv, _)) = self.input.next().map_err(|_| Failure::UnexpectedMessage)? {
-            if let Some(message) = self.peer.hear(self.task, argv)?.filter(|message| *message != Message::Ack)
+            if let Some(message) = self.peer.process_command(self.task, argv)?.filter(|message| *message != Message::Ack)
                 && self.unread.replace(message).is_some()
             {
                 return Err(Failure::UnexpectedMessage);
@@ -270,7 +270,7 @@ impl<'t> Link<'t> {
     }
 
     /// Returns the error that the target reported before closing the connection, if any.
-    pub(crate) fn last_words(&mut self) -> Option<Failure> {
+    pub(crate) fn read_final_error(&mut self) -> Option<Failure> {
         let _ = self.input.read_from(&mut self.socket, MESSAGES_MAX_BYTES);
         self.parse_messages().err()
     }
@@ -290,14 +290,14 @@ impl<'t> Link<'t> {
 }
 
 /// Gives up after `repl-timeout` without data, or when the job has failed.
-impl Patience for Task<'_> {
+impl Patience for JobContext<'_> {
     fn left(&self, silence: Duration) -> io::Result<Duration> {
         self.job.failure().map_or(Ok(()), |_| Err(ErrorKind::ConnectionAborted))?;
         Duration::from_secs(self.config.settings().repl_timeout_seconds).left(silence)
     }
 }
 
-fn connect_to_peer(task: &Task<'_>) -> io::Result<Socket> {
+fn connect_to_peer(task: &JobContext<'_>) -> io::Result<Socket> {
     let settings = task.settings();
     let routing = task.cluster.routing();
     let node = routing.nodes.iter().find(|node| node.id == task.job.peer()).ok_or(ErrorKind::NotFound)?;

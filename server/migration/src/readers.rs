@@ -1,7 +1,7 @@
 //! Backpressure from the write log's readers: the replicas and the AOF. A migration can append faster than they read,
 //! so it waits for them. Otherwise, client writes would be delayed instead.
 
-use crate::Task;
+use crate::JobContext;
 use crate::job::Failure;
 use os::clock;
 use std::time::Duration;
@@ -14,13 +14,13 @@ const PROGRESS_MS: i64 = 500;
 
 /// Decides when a migration may append more to the log.
 #[derive(Default)]
-pub(crate) struct Pace {
+pub(crate) struct Throttle {
     /// The log's first offset, and when it last changed.
     progress: (u64, i64),
 }
 
-impl Pace {
-    pub(crate) fn must_wait(&mut self, task: &Task<'_>) -> bool {
+impl Throttle {
+    pub(crate) fn must_wait(&mut self, task: &JobContext<'_>) -> bool {
         let data = task.data;
         let now_ms = clock::steady_ms();
         let is_lagging = data.log().excess_bytes() > LAG_MAX_BYTES;
@@ -49,7 +49,7 @@ impl Backoff {
     }
 }
 
-impl Task<'_> {
+impl JobContext<'_> {
     /// Starts a step that changes keys, during which no thread can get exclusive access. Returns `None` on a replica,
     /// or while writes are paused.
     pub(crate) fn enter(&self) -> Option<Locked<'_, ()>> {
@@ -57,7 +57,7 @@ impl Task<'_> {
             .filter(|_| !self.data.is_replica() && !self.data.are_writes_paused())
     }
 
-    /// Like [`Task::enter`], but waits for the end of a pause. Fails if the migration has failed.
+    /// Like [`JobContext::enter`], but waits for the end of a pause. Fails if the migration has failed.
     pub(crate) fn await_step(&self) -> Result<Locked<'_, ()>, Failure> {
         let mut backoff = Backoff::default();
         loop {
@@ -70,7 +70,7 @@ impl Task<'_> {
         }
     }
 
-    /// Ends a step started by [`Task::enter`], and flushes its writes to the AOF and the replicas, as an IO thread does
+    /// Ends a step started by [`JobContext::enter`], and flushes its writes to the AOF and the replicas, as an IO thread does
     /// after a batch.
     pub(crate) fn leave(&self, step: Locked<'_, ()>) {
         let replication = self.replication;

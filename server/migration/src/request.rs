@@ -1,6 +1,6 @@
 //! CLUSTER MIGRATION IMPORT: the target asks the source to begin an export.
 
-use crate::Task;
+use crate::JobContext;
 use crate::job::Failure;
 use crate::link::{Link, TICK_MS};
 use os::clock;
@@ -9,7 +9,7 @@ use std::time::Duration;
 /// The time in which the source must connect to this node.
 const CONNECT_BACK_MS: i64 = 10_000;
 
-impl Task<'_> {
+impl JobContext<'_> {
     /// Requests the export, and waits until the import starts as a separate job or the request fails.
     pub(crate) fn request(&self) {
         let Err(failure) = self.ask_source() else { return };

@@ -1,7 +1,7 @@
 //! Memory checks and eviction during an import. The target evicts its own keys, as for any write. It cannot evict
 //! imported keys before it owns them, because the source may still change them.
 
-use crate::Task;
+use crate::JobContext;
 use crate::job::Failure;
 use crate::walk::walk;
 use keyspace::Entry;
@@ -19,24 +19,24 @@ const TABLE_BYTES_PER_KEY: u64 = 12;
 
 /// The memory used by a group of keys.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Size {
+pub(crate) struct MemorySize {
     pub bytes: u64,
     /// The portion used by keys with an expiry time.
     pub volatile_bytes: u64,
 }
 
-impl std::iter::Sum for Size {
-    fn sum<I: Iterator<Item = Size>>(sizes: I) -> Size {
-        sizes.fold(Size::default(), |sum, size| Size {
+impl std::iter::Sum for MemorySize {
+    fn sum<I: Iterator<Item = MemorySize>>(sizes: I) -> MemorySize {
+        sizes.fold(MemorySize::default(), |sum, size| MemorySize {
             bytes: sum.bytes + size.bytes,
             volatile_bytes: sum.volatile_bytes + size.volatile_bytes,
         })
     }
 }
 
-impl Task<'_> {
+impl JobContext<'_> {
     /// Measures the keys of slots, a few at a time.
-    pub(crate) fn sizes(&self, slots: impl Iterator<Item = Slot>) -> impl Iterator<Item = Size> {
+    pub(crate) fn sizes(&self, slots: impl Iterator<Item = Slot>) -> impl Iterator<Item = MemorySize> {
         self.sizes_by(slots, Entry::memory_bytes)
     }
 
@@ -44,13 +44,13 @@ impl Task<'_> {
         &self,
         slots: impl Iterator<Item = Slot>,
         memory_bytes: fn(&Entry) -> usize,
-    ) -> impl Iterator<Item = Size> {
+    ) -> impl Iterator<Item = MemorySize> {
         walk(self.data, slots, move |_, entries| {
             let sizes = entries.map(|entry| {
                 let bytes = memory_bytes(entry) as u64 + TABLE_BYTES_PER_KEY;
-                Size { bytes, volatile_bytes: entry.expire_at_ms().map_or(0, |_| bytes) }
+                MemorySize { bytes, volatile_bytes: entry.expire_at_ms().map_or(0, |_| bytes) }
             });
-            sizes.sum::<Size>()
+            sizes.sum::<MemorySize>()
         })
     }
 
@@ -63,7 +63,7 @@ impl Task<'_> {
     }
 
     /// Fails early if the announced imports would not fit even with eviction, so that no keys are evicted needlessly.
-    pub(crate) fn admit(&self, announced: Size) -> Result<(), Failure> {
+    pub(crate) fn admit(&self, announced: MemorySize) -> Result<(), Failure> {
         self.job.announced_bytes.store(announced.bytes, Relaxed);
         let has_limit = self.data.lacks_room_for(u64::MAX);
         let settings = self.settings();
@@ -79,14 +79,14 @@ impl Task<'_> {
         let awaited =
             self.migrations.running().into_iter().map(|job| match job.announced_bytes.load(Relaxed) {
                 bytes if bytes == 0 || job.failure().is_some() => 0,
-                bytes => bytes.saturating_sub(self.sizes(job.slots.iter()).sum::<Size>().bytes),
+                bytes => bytes.saturating_sub(self.sizes(job.slots.iter()).sum::<MemorySize>().bytes),
             });
         self.require_room(awaited.fold(0, u64::saturating_add), announced)
     }
 
     /// Fails if an additional `bytes` would not fit, even after evictions. `announced` is the size of the whole import,
     /// if known.
-    pub(crate) fn require_room(&self, bytes: u64, announced: Size) -> Result<(), Failure> {
+    pub(crate) fn require_room(&self, bytes: u64, announced: MemorySize) -> Result<(), Failure> {
         // An import that was admitted because of eviction stays on that path, even after the last volatile key is
         // evicted.
         if !self.can_evict() && !self.job.evicts_volatile.load(Relaxed) {

@@ -9,7 +9,7 @@ const LIMITS: Limits = Limits { bulk_max: u32::MAX as i64, unauthenticated: fals
 /// Above this size, a mostly unused buffer is shrunk.
 const KEPT_BYTES: usize = 1 << 20;
 
-pub(crate) struct Commands {
+pub(crate) struct CommandBuffer {
     bytes: Vec<u8>,
     /// `bytes[start..end]` has been received but not consumed.
     start: usize,
@@ -20,9 +20,9 @@ pub(crate) struct Commands {
     charge: Charge,
 }
 
-impl Default for Commands {
-    fn default() -> Commands {
-        Commands {
+impl Default for CommandBuffer {
+    fn default() -> CommandBuffer {
+        CommandBuffer {
             bytes: Vec::new(),
             start: 0,
             end: 0,
@@ -33,7 +33,7 @@ impl Default for Commands {
     }
 }
 
-impl Commands {
+impl CommandBuffer {
     pub(crate) fn len(&self) -> usize {
         self.end - self.start
     }

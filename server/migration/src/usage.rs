@@ -4,7 +4,7 @@
 //! `CLUSTER SYNCSLOTS USAGE db key usage [key usage ...]`. A usage is five bytes: the LFU counter, and the idle seconds in
 //! big-endian order.
 
-use crate::Task;
+use crate::JobContext;
 use crate::walk::walk;
 use keyspace::access::{lfu_counter, lru_idle_ms};
 use keyspace::table::Item;
@@ -14,7 +14,7 @@ use protocol::number::parse_u64;
 use protocol::{Argv, Slot};
 use store::encode_syncslots;
 
-impl Task<'_> {
+impl JobContext<'_> {
     /// Returns the messages for all keys of the migration.
     pub(crate) fn usage_messages(&self) -> impl Iterator<Item = Vec<u8>> {
         let knobs = self.settings().lfu_knobs();

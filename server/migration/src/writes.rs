@@ -2,7 +2,7 @@
 //! so that the log need not retain writes to other slots.
 
 use crate::job::Failure;
-use crate::stream::Commands;
+use crate::stream::CommandBuffer;
 use os::work_memory::{Charge, QUEUED};
 use persistence::aof::wrapped::Plan;
 use protocol::number::parse_u64;
@@ -14,37 +14,37 @@ use write_log::{Cursor, WriteLog};
 /// The size of each log read, and of each queued batch.
 pub(crate) const PIECE_BYTES: usize = 64 * 1024;
 
-pub(crate) struct Writes<'l> {
+pub(crate) struct PendingWrites<'l> {
     log: &'l WriteLog,
     cursor: Cursor,
     read: Vec<u8>,
     /// Bytes read from the log that do not form a complete entry yet.
-    entries: Commands,
+    entries: CommandBuffer,
     /// The offset of the next entry, and the database that is selected there.
     offset: u64,
     db: usize,
     /// For each slot, the offset of its snapshot. `u64::MAX` if it has none.
     offsets: Box<[u64]>,
-    queue: VecDeque<Piece>,
+    queue: VecDeque<WriteBatch>,
     /// Memory accounting for `queue`.
     charge: Charge,
 }
 
 /// Whole commands for one database.
-pub(crate) struct Piece {
+pub(crate) struct WriteBatch {
     pub db: usize,
     pub commands: Vec<u8>,
 }
 
-impl<'l> Writes<'l> {
+impl<'l> PendingWrites<'l> {
     /// Starts reading at `cursor`. Requires: the next log entry selects its database.
-    pub(crate) fn new(log: &'l WriteLog, cursor: Cursor) -> Writes<'l> {
-        Writes {
+    pub(crate) fn new(log: &'l WriteLog, cursor: Cursor) -> PendingWrites<'l> {
+        PendingWrites {
             log,
             offset: cursor.get(),
             cursor,
             read: Vec::new(),
-            entries: Commands::default(),
+            entries: CommandBuffer::default(),
             db: 0,
             offsets: vec![u64::MAX; SLOT_COUNT].into(),
             queue: VecDeque::new(),
@@ -74,7 +74,7 @@ impl<'l> Writes<'l> {
         self.offset >= offset && self.queue.is_empty()
     }
 
-    pub(crate) fn take(&mut self) -> Option<Piece> {
+    pub(crate) fn take(&mut self) -> Option<WriteBatch> {
         let piece = self.queue.pop_front()?;
         self.charge.set(self.charge.bytes() - piece.commands.len());
         Some(piece)
@@ -113,7 +113,7 @@ impl<'l> Writes<'l> {
                         {
                             last.commands.extend_from_slice(bytes);
                         }
-                        _ => self.queue.push_back(Piece { db: self.db, commands: bytes.to_vec() }),
+                        _ => self.queue.push_back(WriteBatch { db: self.db, commands: bytes.to_vec() }),
                     }
                 }
                 EntryKind::WithoutData if argv.len() == 2 && argv.name().eq_ignore_ascii_case(b"SELECT") => {

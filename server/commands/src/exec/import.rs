@@ -2,7 +2,7 @@
 
 use super::{Batch, Executor, Invocation, Outcome, Replies, SpecialAccess};
 use config::Settings;
-use migration::{Applied, Applier, Migrations};
+use migration::{ApplyResult, Applier, Migrations};
 use node::Server;
 use os::clock;
 use protocol::{Argv, Slot};
@@ -47,7 +47,7 @@ impl Applier for Importer {
         argv: Argv<'_>,
         slot: Option<Slot>,
         exclusive: Option<&mut dyn ExclusiveAccess>,
-    ) -> Applied {
+    ) -> ApplyResult {
         self.replies.bytes.clear();
         let invocation = Invocation { argv, slot, large: None };
         let access = SpecialAccess { exclusive, busy_server: None };
@@ -62,9 +62,9 @@ impl Applier for Importer {
                 .session
                 .take_failures(0)
                 .first()
-                .map_or(Applied::Done, |failure| Applied::Failed(failure.error.as_bytes().to_vec())),
-            Outcome::NeedsExclusive => Applied::NeedsExclusive,
-            _ => Applied::Failed(b"it cannot run at once".to_vec()),
+                .map_or(ApplyResult::Done, |failure| ApplyResult::Failed(failure.error.as_bytes().to_vec())),
+            Outcome::NeedsExclusive => ApplyResult::NeedsExclusive,
+            _ => ApplyResult::Failed(b"it cannot run at once".to_vec()),
         }
     }
 
