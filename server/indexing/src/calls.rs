@@ -4,7 +4,7 @@ use crate::{Deadline, Result, SearchError, Searches};
 use cluster::Routing;
 use cluster_bus::{NodeId, RouteNode};
 use os::{Socket, log};
-use peers::{Patience, Peer, Route};
+use peers::{TimeoutPolicy, Peer, Route};
 use protocol::{Slot, Value};
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -52,7 +52,7 @@ impl Searches {
     }
 }
 
-impl Patience for Callee<'_> {
+impl TimeoutPolicy for Callee<'_> {
     fn left(&self, silence: Duration) -> io::Result<Duration> {
         if self.deadline.has_passed() || silence >= peers::TICK && self.is_lost() {
             return Ok(Duration::ZERO);

@@ -7,7 +7,7 @@ use crate::stream::CommandBuffer;
 use config::strerror;
 use nix::poll::PollFlags;
 use os::{Socket, clock, log};
-use peers::{Patience, Peer, Route, is_temporary};
+use peers::{TimeoutPolicy, Peer, Route, is_temporary};
 use protocol::number::parse_u64;
 use protocol::{Argv, Module, Modules};
 use std::io::{self, ErrorKind, Write};
@@ -290,7 +290,7 @@ impl<'t> Link<'t> {
 }
 
 /// Gives up after `repl-timeout` without data, or when the job has failed.
-impl Patience for JobContext<'_> {
+impl TimeoutPolicy for JobContext<'_> {
     fn left(&self, silence: Duration) -> io::Result<Duration> {
         self.job.failure().map_or(Ok(()), |_| Err(ErrorKind::ConnectionAborted))?;
         Duration::from_secs(self.config.settings().repl_timeout_seconds).left(silence)

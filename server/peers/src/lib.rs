@@ -1,6 +1,6 @@
 //! Outgoing connections to other servers: source address, TLS, authentication, timeouts and limits.
 //!
-//! Start with [`Route::connect`], which opens a socket. [`Peer`] is a blocking client on top of it, and a [`Patience`]
+//! Start with [`Route::connect`], which opens a socket. [`Peer`] is a blocking client on top of it, and a [`TimeoutPolicy`]
 //! decides when to give up. [`IdleConnections`] pools connections for reuse.
 //!
 //! The cluster bus and Sentinel multiplex many connections on one thread, so they use only [`Source`].
@@ -16,4 +16,4 @@ pub use idle::IdleConnections;
 pub use peer::{Peer, command};
 pub use route::Route;
 pub use source::Source;
-pub use wait::{Patience, TICK, is_temporary, wait_for};
+pub use wait::{TimeoutPolicy, TICK, is_temporary, wait_for};

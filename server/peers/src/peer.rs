@@ -1,6 +1,6 @@
 //! A blocking connection to another server's client port.
 
-use crate::wait::{Patience, Waiting};
+use crate::wait::{TimeoutPolicy, BlockingSocket};
 use config::{Settings, bytes_of};
 use os::Socket;
 use protocol::{Decoder, Limits, Value};
@@ -10,15 +10,15 @@ use std::io::{self, BufRead, BufReader, ErrorKind, Read};
 const LINE_MAX_BYTES: usize = 64 * 1024;
 const READ_BYTES: usize = 64 * 1024;
 
-/// Sends commands and reads replies, with timeouts set by a [`Patience`].
+/// Sends commands and reads replies, with timeouts set by a [`TimeoutPolicy`].
 pub struct Peer<'p> {
     /// The raw input stream, for reading data other than replies, such as a snapshot.
-    pub input: BufReader<Waiting<'p>>,
+    pub input: BufReader<BlockingSocket<'p>>,
 }
 
 impl<'p> Peer<'p> {
-    pub fn new(socket: Socket, patience: &'p dyn Patience) -> Peer<'p> {
-        Peer { input: BufReader::with_capacity(READ_BYTES, Waiting { socket, patience }) }
+    pub fn new(socket: Socket, patience: &'p dyn TimeoutPolicy) -> Peer<'p> {
+        Peer { input: BufReader::with_capacity(READ_BYTES, BlockingSocket { socket, patience }) }
     }
 
     pub fn socket(&self) -> &Socket {

@@ -1,7 +1,7 @@
 //! Opens a connection: resolves the host, connects from `bind-source-addr`, and performs the TLS handshake.
 
 use crate::source::Source;
-use crate::wait::{Patience, Waiting};
+use crate::wait::{TimeoutPolicy, BlockingSocket};
 use config::Settings;
 use nix::poll::PollFlags;
 use os::{Socket, Tls};
@@ -26,7 +26,7 @@ impl<'a> Route<'a> {
     }
 
     /// Connects to the first address that accepts, or returns the last error. May block on DNS.
-    pub fn connect(&self, settings: &Settings, tls: &Tls, patience: &dyn Patience) -> io::Result<Socket> {
+    pub fn connect(&self, settings: &Settings, tls: &Tls, patience: &dyn TimeoutPolicy) -> io::Result<Socket> {
         let source = Source::resolve(&settings.bind_source_addr).unwrap_or_default();
         let mut connected = Err(ErrorKind::NotFound.into());
         for address in source.order((self.host, self.port).to_socket_addrs()?) {
@@ -41,7 +41,7 @@ impl<'a> Route<'a> {
         let stream = mio::net::TcpStream::from_std(stream);
         let Some(config) = tls.client(self.is_encrypted)? else { return Ok(Socket::Tcp(stream)) };
         let socket = Socket::tls(stream, TlsSession::client(&config, self.host)?);
-        let mut waiting = Waiting { socket, patience };
+        let mut waiting = BlockingSocket { socket, patience };
         waiting.repeat(PollFlags::POLLIN, |socket| Ok(socket.handshake()?.then_some(())))?;
         Ok(waiting.socket)
     }

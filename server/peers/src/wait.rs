@@ -6,11 +6,11 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::AsFd;
 use std::time::Duration;
 
-/// The maximum interval at which a waiting thread consults its [`Patience`].
+/// The maximum interval at which a waiting thread consults its [`TimeoutPolicy`].
 pub const TICK: Duration = Duration::from_millis(100);
 
 /// Decides how long a thread waits for a peer.
-pub trait Patience {
+pub trait TimeoutPolicy {
     /// Returns how much longer to wait for a peer that has made no progress for `silence`. Zero is a timeout. An error
     /// cancels the call, even if it makes progress.
     fn left(&self, silence: Duration) -> io::Result<Duration>;
@@ -20,7 +20,7 @@ pub trait Patience {
 }
 
 /// A fixed timeout for each IO operation.
-impl Patience for Duration {
+impl TimeoutPolicy for Duration {
     fn left(&self, silence: Duration) -> io::Result<Duration> {
         Ok(self.saturating_sub(silence))
     }
@@ -37,12 +37,12 @@ pub fn is_temporary(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted)
 }
 
-pub struct Waiting<'p> {
+pub struct BlockingSocket<'p> {
     pub(crate) socket: Socket,
-    pub(crate) patience: &'p dyn Patience,
+    pub(crate) patience: &'p dyn TimeoutPolicy,
 }
 
-impl Waiting<'_> {
+impl BlockingSocket<'_> {
     /// Repeats `step` after each `event`, until it has a result.
     pub(crate) fn repeat<T>(
         &mut self,
@@ -73,7 +73,7 @@ impl Waiting<'_> {
     }
 }
 
-impl Read for Waiting<'_> {
+impl Read for BlockingSocket<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let len = self.repeat(PollFlags::POLLIN, |socket| socket.read(buffer).map(Some))?;
         self.patience.note_read(len);

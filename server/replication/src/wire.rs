@@ -2,7 +2,7 @@
 
 use crate::attempt::LinkAttempt;
 use parking_lot::Mutex;
-use peers::{Patience, Peer, Route};
+use peers::{TimeoutPolicy, Peer, Route};
 use std::io::{self, Write};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use std::time::Duration;
 const KEEP_ALIVE: Duration = Duration::from_millis(500);
 
 /// Gives up after `repl-timeout` without data, or when the master changes.
-impl Patience for LinkAttempt<'_> {
+impl TimeoutPolicy for LinkAttempt<'_> {
     fn left(&self, silence: Duration) -> io::Result<Duration> {
         self.still_follows()?;
         Duration::from_secs(self.replication.config.settings().repl_timeout_seconds).left(silence)
