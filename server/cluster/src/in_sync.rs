@@ -21,7 +21,7 @@ impl Cluster {
                 is_in_force: rule.is_stored,
             }));
         }
-        let must_wait = rule.is_some() && self.replication.record_promises_too_much();
+        let must_wait = rule.is_some() && self.replication.record_overstates_durability();
         self.data
             .holds()
             .defer(HoldOwner::Members, if must_wait { i64::MIN } else { machine.serves_until_ms() });

@@ -35,7 +35,7 @@ pub struct InSyncReport {
 
 impl InSyncReport {
     pub fn read(settings: &Settings, replication: &Replication, cluster: Option<&Cluster>) -> InSyncReport {
-        let (status, replicas, warning) = match (cluster, replication.listed_alone()) {
+        let (status, replicas, warning) = match (cluster, replication.listed_standalone()) {
             (Some(cluster), _) => {
                 let view = cluster.view(|machine| machine.in_sync_view(clock::steady_ms()));
                 (view.status, view.replicas.iter().map(NodeId::to_string).collect(), view.warning)
@@ -80,7 +80,7 @@ pub fn run(
             Some(cluster) => cluster.review_replicas(is_busy),
             None => {
                 let _no_exclusive = gate.enter_background();
-                replication.review_alone(is_busy);
+                replication.review_standalone(is_busy);
             }
         }
         if status == OFF && cluster.is_none() {

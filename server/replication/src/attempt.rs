@@ -1,7 +1,7 @@
 //! An attempt to connect to the master. It may change the dataset only while this node still follows that master.
 
 use crate::Replication;
-use crate::target::{Master, Target};
+use crate::target::{Master, ReplicationTarget};
 use session::Exclusive;
 use stats::ThreadStats;
 use std::io;
@@ -15,7 +15,7 @@ pub(crate) struct LinkAttempt<'s> {
     pub(crate) stats: Arc<ThreadStats>,
 }
 
-pub(crate) fn fault(text: impl Into<String>) -> io::Error {
+pub(crate) fn sync_error(text: impl Into<String>) -> io::Error {
     io::Error::other(text.into())
 }
 
@@ -32,9 +32,9 @@ impl LinkAttempt<'_> {
     }
 
     /// Locks the target. Fails if the master has changed.
-    pub(crate) fn lock_target(&self) -> io::Result<Locked<'_, Target>> {
+    pub(crate) fn lock_target(&self) -> io::Result<Locked<'_, ReplicationTarget>> {
         let target = self.replication.target.lock();
         let is_current = target.generation == self.generation;
-        is_current.then_some(target).ok_or_else(|| fault("the configured master has changed"))
+        is_current.then_some(target).ok_or_else(|| sync_error("the configured master has changed"))
     }
 }

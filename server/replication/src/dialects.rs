@@ -46,7 +46,7 @@ const PROVEN_MAX: usize = 1024;
 
 /// Why a replica does not get a full sync now.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum Unreadable {
+pub enum IncompatibleReplica {
     #[error("the {}, which {} cannot read", describe(.unfit), .dialect.server())]
     Value { unfit: UnfitKey, dialect: Dialect },
     #[error("the {}, which need {}, and earlier full syncs have failed", describe(.0), .0.feature.servers())]
@@ -76,9 +76,9 @@ fn describe(unfit: &UnfitKey) -> String {
 pub(crate) struct ReplicaDialects {
     /// One bit for each present dialect. Modified only while `logs` is locked.
     present: AtomicU16,
-    logs: Mutex<[LogForDialect; Dialect::ALL.len()]>,
+    logs: Mutex<[DialectLogState; Dialect::ALL.len()]>,
     /// The full syncs that may have failed, by replica address.
-    attempts: Mutex<HashMap<String, Attempts>>,
+    attempts: Mutex<HashMap<String, FailedSyncs>>,
     /// The addresses of replicas that did not report a version, but have loaded a Redis 7.4 snapshot.
     proven: Mutex<HashSet<String>>,
     pub(crate) json: JsonReaders,
@@ -86,7 +86,7 @@ pub(crate) struct ReplicaDialects {
 
 /// Tracks which part of the log is compatible with one dialect.
 #[derive(Default)]
-struct LogForDialect {
+struct DialectLogState {
     /// The offset from which the dialect has been present.
     present_from: u64,
     /// The log's end offset when a replica of this dialect last disconnected.
@@ -96,10 +96,10 @@ struct LogForDialect {
 }
 
 /// A replica's recent full syncs that failed, or may have failed.
-struct Attempts {
+struct FailedSyncs {
     count: u32,
     last_ms: i64,
-    why: Unreadable,
+    why: IncompatibleReplica,
 }
 
 /// Whether a replica is Redis or Valkey. False for Balas, and for tools that only read the stream.
@@ -161,7 +161,7 @@ impl ReplicaDialects {
             proven.insert(replica.to_owned());
         }
         let mut attempts = self.attempts.lock();
-        if attempts.get(replica).is_some_and(|attempts| !matches!(attempts.why, Unreadable::Command { .. })) {
+        if attempts.get(replica).is_some_and(|attempts| !matches!(attempts.why, IncompatibleReplica::Command { .. })) {
             attempts.remove(replica);
         }
     }
@@ -173,24 +173,24 @@ impl ReplicaDialects {
     }
 
     /// Records a full sync that has failed or may fail. Returns whether it is the replica's first.
-    fn count(&self, replica: &str, why: Unreadable) -> bool {
+    fn count(&self, replica: &str, why: IncompatibleReplica) -> bool {
         let mut attempts = self.attempts.lock();
         let now_ms = clock::steady_ms();
         attempts.retain(|_, attempts| now_ms - attempts.last_ms < MEMORY_MS);
         let count = attempts.get(replica).map_or(1, |attempts| attempts.count.saturating_add(1));
-        attempts.insert(replica.to_owned(), Attempts { count, last_ms: now_ms, why });
+        attempts.insert(replica.to_owned(), FailedSyncs { count, last_ms: now_ms, why });
         count == 1
     }
 
     /// Fails during a replica's retry delay. `has_unfit_key` means that the dataset still has a key that the replica
     /// may not support.
-    fn check_pause(&self, replica: &str, has_unfit_key: bool) -> Result<(), Unreadable> {
+    fn check_pause(&self, replica: &str, has_unfit_key: bool) -> Result<(), IncompatibleReplica> {
         let attempts = self.attempts.lock();
-        let Some(Attempts { count, last_ms, why }) = attempts.get(replica) else { return Ok(()) };
+        let Some(FailedSyncs { count, last_ms, why }) = attempts.get(replica) else { return Ok(()) };
         let still_holds = match why {
-            Unreadable::Value { .. } | Unreadable::Module(_) => false,
-            Unreadable::ProbablyValue(_) | Unreadable::ProbablyModule(_) => has_unfit_key,
-            Unreadable::Command { .. } => true,
+            IncompatibleReplica::Value { .. } | IncompatibleReplica::Module(_) => false,
+            IncompatibleReplica::ProbablyValue(_) | IncompatibleReplica::ProbablyModule(_) => has_unfit_key,
+            IncompatibleReplica::Command { .. } => true,
         };
         let pause_ms = count.checked_sub(FREE_ATTEMPTS).map_or(0, |over| FIRST_PAUSE_MS << over.min(16));
         let is_pausing = still_holds && clock::steady_ms() - last_ms < pause_ms.min(LONGEST_PAUSE_MS);
@@ -217,24 +217,24 @@ fn can_wrap() -> bool {
 
 impl Replication {
     /// Fails if a replica of this dialect cannot read the dataset.
-    pub(crate) fn check_readable(&self, dialect: Option<Dialect>) -> Result<(), Unreadable> {
+    pub(crate) fn check_readable(&self, dialect: Option<Dialect>) -> Result<(), IncompatibleReplica> {
         let Some(dialect) = dialect else { return Ok(()) };
         // Redis 8 does not report its version, and flushes its keys before rejecting a newer snapshot.
         let own = self.disk.saves().dialect().get(&self.settings());
         let dialect = if dialect == Dialect::Redis88 && own.reads(dialect) { own } else { dialect };
         dialect
             .first_unfit_key(self.data.keyspace())
-            .map_or(Ok(()), |unfit| Err(Unreadable::Value { unfit, dialect }))
+            .map_or(Ok(()), |unfit| Err(IncompatibleReplica::Value { unfit, dialect }))
     }
 
     /// Decides whether a replica gets a full sync now. `peer` is the address of its connection.
-    pub fn admit_full_sync(&self, said: &ReplicaHandshake, peer: &str) -> Result<(), Unreadable> {
+    pub fn admit_full_sync(&self, said: &ReplicaHandshake, peer: &str) -> Result<(), IncompatibleReplica> {
         if said.functions_only {
             return Ok(());
         }
         let replica = replica_label(Some(said), peer);
         let lacked = said.is_balas.then(|| self.first_key_beyond(said.modules)).flatten();
-        let has_modules = lacked.map_or(Ok(()), |key| Err(Unreadable::Module(key)));
+        let has_modules = lacked.map_or(Ok(()), |key| Err(IncompatibleReplica::Module(key)));
         let newest = said.dialect.or(is_stock(said).then_some(Dialect::Redis74));
         has_modules.and_then(|()| self.check_readable(newest)).inspect_err(|why| {
             if self.dialects.count(&replica, why.clone()) {
@@ -248,7 +248,7 @@ impl Replication {
         if let Some(key) = &module_key {
             log::notice(&format!("Replica {replica} does not report its modules, and the {key}"));
         }
-        if let Some(why) = unfit.map(Unreadable::ProbablyValue).or(module_key.map(Unreadable::ProbablyModule))
+        if let Some(why) = unfit.map(IncompatibleReplica::ProbablyValue).or(module_key.map(IncompatibleReplica::ProbablyModule))
             && !self.dialects.count(&replica, why.clone())
         {
             log::warning(&format!("Replica {replica} may be too old: {why}"));
@@ -348,7 +348,7 @@ impl Replication {
     fn stop_before(&self, dialect: Dialect, argv: Argv<'_>) {
         self.dialects.logs.lock()[dialect as usize].barrier = Some(self.data.log().end());
         let command = argv.name().escape_ascii().to_string().to_uppercase();
-        let why = Unreadable::Command { command, dialect };
+        let why = IncompatibleReplica::Command { command, dialect };
         let replicas = self.replicas.lock();
         for feed in self.feeds.load().iter() {
             if let Some(replica) =

@@ -76,7 +76,7 @@ impl Failover {
     /// Wakes a waiting failover, because a replica has acknowledged an offset.
     pub(crate) fn note_ack(&self) {
         if self.waits_for_sync() {
-            self.bell.ring();
+            self.bell.notify();
         }
     }
 
@@ -98,7 +98,7 @@ impl Replication {
         log::event!(Notice, "failover_requested", "FAILOVER requested to {replica}.", replica);
         *self.failover.state.lock() = State { phase: Phase::WaitsForSync, plan };
         self.data.holds().set_writes_held(HoldOwner::Failover, true);
-        self.failover.bell.ring();
+        self.failover.bell.notify();
     }
 
     /// Ends a failover, because the target has taken over. This node is its replica now.

@@ -43,7 +43,7 @@ const PIECE_BYTES: usize = 64 * 1024;
 
 /// The kind of snapshot that a replica needs. Replicas share a snapshot if its transfer mode and encoding match.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Kind {
+pub(crate) struct SnapshotKind {
     /// The snapshot is sent while it is created, and ends with an EOF mark. Otherwise, it is first written to a
     /// file, and its length is sent before it.
     pub diskless: bool,
@@ -52,8 +52,8 @@ pub(crate) struct Kind {
     pub recipient: Recipient,
 }
 
-impl Kind {
-    fn is_sent_like(self, other: Kind) -> bool {
+impl SnapshotKind {
+    fn is_sent_like(self, other: SnapshotKind) -> bool {
         (self.diskless, self.functions_only) == (other.diskless, other.functions_only)
     }
 
@@ -68,12 +68,12 @@ impl Kind {
 }
 
 /// A replica that waits for a snapshot.
-pub(crate) struct Waiting {
+pub(crate) struct WaitingReplica {
     /// The client ID of its connection.
     pub client: u64,
     /// A duplicate of its socket, for the `snapshot` thread.
     pub socket: Socket,
-    pub kind: Kind,
+    pub kind: SnapshotKind,
     /// The replica has sent PSYNC, so it expects `+FULLRESYNC` before the snapshot. After SYNC, it does not.
     pub expects_fullresync: bool,
     /// The client is a tool that does not want the writes after the snapshot.
@@ -84,7 +84,7 @@ pub(crate) struct Waiting {
     pub since_ms: i64,
 }
 
-impl Waiting {
+impl WaitingReplica {
     /// Whether the snapshot may be delayed by up to `repl-diskless-sync-delay`, so that more replicas can join.
     fn may_be_delayed(&self) -> bool {
         self.kind.diskless && !self.snapshot_only
@@ -95,16 +95,16 @@ impl Waiting {
 #[derive(Default)]
 pub struct FullSyncs {
     /// Replicas for which no snapshot has begun.
-    waiting: Mutex<Vec<Waiting>>,
-    running: Mutex<Option<Running>>,
+    waiting: Mutex<Vec<WaitingReplica>>,
+    running: Mutex<Option<RunningSnapshot>>,
     /// The `snapshot` thread has a job for the waiting replicas in its queue.
     submitted: AtomicBool,
     stats: OnceLock<Arc<ThreadStats>>,
 }
 
 /// The snapshot for replicas that is being created or sent.
-struct Running {
-    kind: Kind,
+struct RunningSnapshot {
+    kind: SnapshotKind,
     /// The encoding of the snapshot. `None` before the snapshot begins.
     encoding: Option<Encoding>,
     /// The client IDs of all its replicas.
@@ -112,7 +112,7 @@ struct Running {
     /// The replication offset of the snapshot. `None` before the snapshot begins, and when its file is complete.
     offset: Option<u64>,
     /// Replicas that have joined while the file was being written.
-    joined: Vec<Waiting>,
+    joined: Vec<WaitingReplica>,
     /// The snapshot contains keys that were deleted by FLUSHALL, so it must not be sent.
     cancelled: bool,
     /// No receiver wants the writes after the snapshot.
@@ -154,7 +154,7 @@ impl Replication {
 
     /// Adds a replica that requests a full sync. If a suitable snapshot is being written to a file, the replica
     /// joins it, and its replication offset is returned. Otherwise, the replica waits for the next snapshot.
-    pub(crate) fn request_full_sync(self: &Arc<Self>, replica: Waiting) -> Option<u64> {
+    pub(crate) fn request_full_sync(self: &Arc<Self>, replica: WaitingReplica) -> Option<u64> {
         let encoding = self.encoding_for(replica.kind);
         if let Some(running) = &mut *self.full_syncs.running.lock()
             && let Some(offset) = running.offset
@@ -192,7 +192,7 @@ impl Replication {
             let waiting = self.full_syncs.waiting.lock();
             let diskless = waiting.iter().filter(|replica| replica.kind.diskless);
             let is_enough = enough > 0 && diskless.count() >= enough;
-            let is_due = |replica: &Waiting| {
+            let is_due = |replica: &WaitingReplica| {
                 !replica.may_be_delayed() || is_enough || clock::steady_ms() - replica.since_ms >= delay_ms
             };
             waiting.iter().any(is_due)
@@ -215,9 +215,9 @@ impl Replication {
 
     /// Moves the waiting replicas that can share a snapshot into `group`. An empty group starts with the replica that
     /// has waited longest.
-    fn fill_group(&self, group: &mut Vec<Waiting>) {
+    fn fill_group(&self, group: &mut Vec<WaitingReplica>) {
         // Choosing an encoding locks slots, so it must happen before `waiting` is locked.
-        let kinds: Vec<Kind> =
+        let kinds: Vec<SnapshotKind> =
             self.full_syncs.waiting.lock().iter().chain(&*group).map(|replica| replica.kind).collect();
         let encodings: Vec<_> = kinds.into_iter().map(|kind| (kind, self.encoding_for(kind))).collect();
         let encoding_of =
@@ -226,10 +226,10 @@ impl Replication {
         waiting.retain(|replica| self.has_replica(replica.client));
         let Some(kind) = group.first().or(waiting.first()).map(|replica| replica.kind) else { return };
         let shares =
-            |other: &Waiting| other.kind.is_sent_like(kind) && encoding_of(other.kind) == encoding_of(kind);
+            |other: &WaitingReplica| other.kind.is_sent_like(kind) && encoding_of(other.kind) == encoding_of(kind);
         group.extend(waiting.extract_if(.., |other| shares(other)));
         let clients = group.iter().map(|replica| replica.client).collect();
-        let running = Running {
+        let running = RunningSnapshot {
             kind,
             encoding: None,
             clients,
@@ -242,12 +242,12 @@ impl Replication {
     }
 
     /// Returns the encoding in which a replica would receive the current dataset.
-    fn encoding_for(&self, kind: Kind) -> Encoding {
+    fn encoding_for(&self, kind: SnapshotKind) -> Encoding {
         self.disk.snapshots().encoding_for(&snapshot_format(kind))
     }
 
     /// Fails if a snapshot in `encoding` that begins at `offset` would be of no use to a replica.
-    fn check_snapshot_for(&self, kind: Kind, encoding: Option<Encoding>, offset: u64) -> io::Result<()> {
+    fn check_snapshot_for(&self, kind: SnapshotKind, encoding: Option<Encoding>, offset: u64) -> io::Result<()> {
         if kind.functions_only {
             return Ok(());
         }
@@ -287,7 +287,7 @@ impl Replication {
     fn begin_snapshot(
         &self,
         exclusive: &mut Exclusive<'_>,
-        group: &mut Vec<Waiting>,
+        group: &mut Vec<WaitingReplica>,
         state: FeedState,
     ) -> io::Result<u64> {
         // Add the replicas that requested a sync while this thread was waiting for exclusive access.
@@ -340,7 +340,7 @@ impl Replication {
 
     /// Sends the reply to PSYNC. Errors do not matter here: the socket accepts such a short line unless the replica
     /// has stopped reading, and then sending the snapshot fails, too.
-    fn announce(&self, group: &mut [Waiting], offset: u64) {
+    fn announce(&self, group: &mut [WaitingReplica], offset: u64) {
         let announcement = self.announcement(offset);
         for replica in group.iter_mut().filter(|replica| replica.expects_fullresync) {
             let _ = replica.socket.write(announcement.as_bytes());
@@ -348,7 +348,7 @@ impl Replication {
     }
 
     /// Performs a diskless full sync: sends the snapshot to all replicas of `group` while it is created.
-    fn send_diskless(self: &Arc<Self>, kind: Kind, group: Vec<Waiting>) -> io::Result<()> {
+    fn send_diskless(self: &Arc<Self>, kind: SnapshotKind, group: Vec<WaitingReplica>) -> io::Result<()> {
         log::notice(&format!("Background RDB transfer started by pid {}", std::process::id()));
         let eof_mark = random::hex(MARK_LEN);
         let is_wanted = || self.is_full_sync_wanted();
@@ -392,7 +392,7 @@ impl Replication {
 
     /// Performs a full sync with a file: writes the snapshot to a file, and then sends it to the replicas of `group`
     /// and to those that have joined.
-    fn send_from_file(self: &Arc<Self>, kind: Kind, group: Vec<Waiting>) -> io::Result<()> {
+    fn send_from_file(self: &Arc<Self>, kind: SnapshotKind, group: Vec<WaitingReplica>) -> io::Result<()> {
         let settings = self.settings();
         let group = RefCell::new(group);
         let is_wanted = || self.is_full_sync_wanted();
@@ -431,7 +431,7 @@ impl Replication {
                 running.offset = None;
                 group.append(&mut running.joined);
             }
-            for &Waiting { client, .. } in &group {
+            for &WaitingReplica { client, .. } in &group {
                 if let Some(feed) = self.feed_of(client) {
                     feed.set_state(FeedState::Snapshot);
                     self.set_replica_state(client, ReplicaState::ReceivesFile);
@@ -449,7 +449,7 @@ impl Replication {
     }
 }
 
-fn snapshot_format(kind: Kind) -> SnapshotFormat {
+fn snapshot_format(kind: SnapshotKind) -> SnapshotFormat {
     let purpose = if kind.functions_only { Purpose::FunctionsForReplicas } else { Purpose::Replicas };
     SnapshotFormat { recipient: kind.recipient, purpose, is_commands: false }
 }
@@ -461,7 +461,7 @@ struct Fanout<'s> {
 }
 
 struct Receiver {
-    replica: Waiting,
+    replica: WaitingReplica,
     /// How many bytes of the current piece the socket has accepted.
     sent: usize,
     /// When the socket last accepted data.
@@ -469,7 +469,7 @@ struct Receiver {
 }
 
 impl Fanout<'_> {
-    fn new(replication: &Arc<Replication>, group: Vec<Waiting>) -> Fanout<'_> {
+    fn new(replication: &Arc<Replication>, group: Vec<WaitingReplica>) -> Fanout<'_> {
         let now = clock::monotonic();
         let receivers =
             group.into_iter().map(|replica| Receiver { replica, sent: 0, last_progress: now }).collect();

@@ -115,7 +115,7 @@ impl Replication {
             *present = rule;
             drop(present);
             self.commit_and_wake();
-            self.in_sync.bell.ring();
+            self.in_sync.bell.notify();
         }
     }
 
@@ -155,16 +155,16 @@ impl Replication {
         self.commit_by(&rule);
         drop(rule);
         *self.in_sync.roster.lock() = None;
-        self.review_alone(false);
-        self.in_sync.bell.ring();
+        self.review_standalone(false);
+        self.in_sync.bell.notify();
         self.mailboxes.post_all(|| Mail::LogMoved);
     }
 
     /// Applies new settings.
     pub fn reconfigure_commits(&self, _: ExclusiveProof<'_>) {
-        self.review_alone(false);
+        self.review_standalone(false);
         self.commit_and_wake();
-        self.recorder.ring();
+        self.recorder.notify();
     }
 
     /// Waits for `at_most`, or until the rule changes.
@@ -191,7 +191,7 @@ impl Replication {
     /// immediately.
     ///
     /// Requires: the role cannot change.
-    pub fn review_alone(&self, is_busy: bool) {
+    pub fn review_standalone(&self, is_busy: bool) {
         let settings = self.settings();
         let mut roster = self.in_sync.roster.lock();
         if settings.cluster_enabled {
@@ -224,7 +224,7 @@ impl Replication {
     }
 
     /// Outside a cluster: returns the addresses of the in-sync replicas of a synchronous master.
-    pub fn listed_alone(&self) -> Option<Vec<String>> {
+    pub fn listed_standalone(&self) -> Option<Vec<String>> {
         self.in_sync.roster.lock().as_ref().map(|roster| roster.listed().cloned().collect())
     }
 
@@ -233,7 +233,7 @@ impl Replication {
         let aof = self.disk.aof();
         let settings = self.config.settings();
         match () {
-            () if self.record_promises_too_much() => 0,
+            () if self.record_overstates_durability() => 0,
             () if settings.syncs_each_write() && !aof.avoids_syncs(&settings) => {
                 aof.durable_offset().unwrap_or(0).min(end)
             }
@@ -280,7 +280,7 @@ impl Replication {
     pub fn set_standing_in_shard(&self, machine: &cluster_bus::Machine) {
         self.in_sync.must_keep_data.store(machine.must_keep_data(), SeqCst);
         if self.in_sync.is_intact.swap(machine.is_intact(), Relaxed) != machine.is_intact() {
-            self.recorder.ring();
+            self.recorder.notify();
         }
     }
 }

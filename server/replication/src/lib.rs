@@ -58,7 +58,7 @@ pub use log_entries::{EntryKind, LogEntry, all_entries};
 pub use master_check::{CAPABILITY, CAPABLE_REPLY, KNOWS_STOP_MARK, PERSISTS_NOTHING, READS_RDB_17};
 pub use replica::{Replica, replica_label};
 pub use target::Master;
-pub use watched::Watched;
+pub use watched::SentinelMonitoring;
 
 use arc_swap::ArcSwap;
 use config::{Config, Settings};
@@ -73,7 +73,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use store::Dataset;
-use target::Target;
+use target::ReplicationTarget;
 use threads::{ExclusiveProof, Locked, PartMutex};
 use write_log::{PING, WriteLog};
 
@@ -95,7 +95,7 @@ pub struct Replication {
     has_replicas: AtomicBool,
     /// The offset up to which the log has been sent to the replicas.
     sent_offset: AtomicU64,
-    target: PartMutex<Target>,
+    target: PartMutex<ReplicationTarget>,
     target_changed: Condvar,
     /// The client ID of the connection to the master; 0 for none. Set while `target` is locked, and reset
     /// with exclusive access, so commands of an old connection cannot change the dataset.
@@ -119,7 +119,7 @@ pub struct Replication {
     held_since_ms: AtomicI64,
     /// The `roll-call` thread is running.
     is_in_roll_call: AtomicBool,
-    /// See [`Watched::note_login`].
+    /// See [`SentinelMonitoring::note_login`].
     shares_password: AtomicBool,
     recorder: recorder::Recorder,
     in_sync: in_sync::InSyncState,
@@ -180,7 +180,7 @@ impl Replication {
             feeds: ArcSwap::default(),
             has_replicas: AtomicBool::new(false),
             sent_offset: AtomicU64::new(0),
-            target: PartMutex::new(Target::after(&recorder.last, configured)),
+            target: PartMutex::new(ReplicationTarget::after(&recorder.last, configured)),
             target_changed: Condvar::new(),
             link: AtomicU64::new(0),
             master_io_ms: AtomicI64::new(0),

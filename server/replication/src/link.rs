@@ -1,14 +1,14 @@
 //! The replica's side of replication: the thread that connects to the master.
 
-use crate::attempt::{LinkAttempt, fault};
+use crate::attempt::{LinkAttempt, sync_error};
 use crate::master_check::{
-    CAPABILITY, CAPABLE_REPLY, KNOWS_STOP_MARK, PERSISTS_NOTHING, READS_RDB_17, Verdict,
+    CAPABILITY, CAPABLE_REPLY, KNOWS_STOP_MARK, PERSISTS_NOTHING, READS_RDB_17, MasterCheck,
 };
-use crate::payload::{FileFault, MARK_LEN};
-use crate::target::{Consent, Master};
+use crate::payload::{SnapshotFileError, MARK_LEN};
+use crate::target::{SyncConsent, Master};
 use crate::transfer::FullSync;
 use crate::wire::keeping_alive;
-use crate::{LinkState, Replication, Watched};
+use crate::{LinkState, Replication, SentinelMonitoring};
 use config::{Settings, strerror};
 use os::{clock, log, supervised};
 use peers::Peer;
@@ -43,7 +43,7 @@ impl Replication {
             let in_snapshot = self.link_state() == LinkState::Sync;
             self.link_state.store(LinkState::Down);
             attempt.log_error(&error, in_snapshot);
-            let is_file_error = error.get_ref().is_some_and(|error| error.is::<FileFault>());
+            let is_file_error = error.get_ref().is_some_and(|error| error.is::<SnapshotFileError>());
             let is_in_vain = is_file_error || in_snapshot && self.master_lost_data();
             self.pause(generation, if is_in_vain { RETRY_SNAPSHOT } else { self.retry_delay() });
         }
@@ -182,7 +182,7 @@ impl LinkAttempt<'_> {
         // off.
         std::sync::atomic::fence(Ordering::SeqCst);
         if replication.in_sync.must_keep_data.load(Ordering::SeqCst) {
-            return Err(fault("This replica is a failover candidate, so it keeps its data."));
+            return Err(sync_error("This replica is a failover candidate, so it keeps its data."));
         }
         let own_indexes = self.replication.data.indexes().current().catalog.clone();
         let sync = FullSync { position, verdict, is_balas, own_indexes };
@@ -193,12 +193,12 @@ impl LinkAttempt<'_> {
     }
 
     /// Checks that the server is the expected master, and that its dataset may replace this node's.
-    fn check_master(&self, wire: &mut Peer<'_>, is_balas: bool) -> io::Result<Verdict> {
+    fn check_master(&self, wire: &mut Peer<'_>, is_balas: bool) -> io::Result<MasterCheck> {
         let data = &self.replication.data;
         // The transaction that changed the master or killed the link may still be running and appending to the log.
         let exclusive = self.enter_exclusive()?;
         if self.replication.failover.asks_target() {
-            return Ok(Verdict::Acceptable(Lineage::default()));
+            return Ok(MasterCheck::Acceptable(Lineage::default()));
         }
         data.drop_unused_id(exclusive.proof());
         drop(exclusive);
@@ -211,7 +211,7 @@ impl LinkAttempt<'_> {
         let pong = wire.ask(&[b"PING"])?;
         // A master that requires a password replies with an error here. AUTH follows.
         if !pong.starts_with('+') && !pong.starts_with("-NOAUTH") && !pong.starts_with("-NOPERM") {
-            return Err(fault(format!("Error reply to PING from master: '{pong}'")));
+            return Err(sync_error(format!("Error reply to PING from master: '{pong}'")));
         }
         self.log_step("Master replied to PING, replication can continue...");
         let refusal = if pong.starts_with("-NOAUTH") && self.replication.logs_in_with_own_password(&settings)
@@ -221,7 +221,7 @@ impl LinkAttempt<'_> {
             wire.log_in(&settings)?
         };
         if let Some(refusal) = refusal {
-            return Err(fault(format!("Unable to AUTH to MASTER: {refusal}")));
+            return Err(sync_error(format!("Unable to AUTH to MASTER: {refusal}")));
         }
         announce_address(wire, &settings)?;
         let capabilities =
@@ -265,17 +265,17 @@ impl LinkAttempt<'_> {
         match (words.next(), words.next(), words.next()) {
             (Some("+CONTINUE"), replid, _) => Ok(Psync::Continue { replid: replid.map(str::to_owned) }),
             (Some("+FULLRESYNC"), Some(replid), Some(offset)) if replid.len() == MARK_LEN => {
-                let offset = offset.parse().map_err(|_| fault(format!("bad offset in '{answer}'")))?;
+                let offset = offset.parse().map_err(|_| sync_error(format!("bad offset in '{answer}'")))?;
                 Ok(Psync::Full { replid: replid.to_owned(), offset })
             }
-            (Some("-NOMASTERLINK" | "-LOADING"), ..) => Err(fault(format!(
+            (Some("-NOMASTERLINK" | "-LOADING"), ..) => Err(sync_error(format!(
                 "Master is currently unable to PSYNC but should be in the future: {answer}"
             ))),
             (Some("-ERR" | "-NOPERM"), ..) => {
                 log::notice(&format!("Master does not support PSYNC or is in error state (reply: {answer})"));
                 Ok(Psync::Unsupported)
             }
-            _ => Err(fault(format!("Unexpected reply to PSYNC from master: {answer}"))),
+            _ => Err(sync_error(format!("Unexpected reply to PSYNC from master: {answer}"))),
         }
     }
 
@@ -283,17 +283,17 @@ impl LinkAttempt<'_> {
     fn failover_answered(&self, answer: &str) -> io::Result<()> {
         if answer.starts_with("+CONTINUE") || answer.starts_with("+FULLRESYNC") {
             self.replication.end_failover();
-            self.replication.watched().filter(Watched::is_watched).inspect(Watched::ask_for_info);
+            self.replication.watched().filter(SentinelMonitoring::is_watched).inspect(SentinelMonitoring::ask_for_info);
             return Ok(());
         }
         let exclusive = self.replication.gate.enter_exclusive();
         self.replication.abort_failover(exclusive.proof(), "Failover target rejected psync request");
-        Err(fault(format!("the failover target replied '{answer}'")))
+        Err(sync_error(format!("the failover target replied '{answer}'")))
     }
 
     /// Handles a partial resync. If the master has a new replication ID, the replicas of this node are disconnected,
     /// so that they learn it before they receive new data.
-    fn continue_history(&self, replid: Option<String>, verdict: &Verdict) -> io::Result<()> {
+    fn continue_history(&self, replid: Option<String>, verdict: &MasterCheck) -> io::Result<()> {
         let master = self.master.name();
         log::event!(
             Notice,
@@ -321,11 +321,11 @@ impl LinkAttempt<'_> {
     }
 
     /// Adopts the master's lineage (its sequence of replication IDs) after a sync.
-    pub(crate) fn adopt_lineage(&self, verdict: &Verdict) {
+    pub(crate) fn adopt_lineage(&self, verdict: &MasterCheck) {
         let history = self.replication.data.history();
         match verdict {
-            Verdict::Acceptable(lineage) => history.adopt(lineage),
-            Verdict::Unknown => history.settle(),
+            MasterCheck::Acceptable(lineage) => history.adopt(lineage),
+            MasterCheck::Unknown => history.settle(),
         }
         self.replication.note_synchronized(verdict.lineage());
     }
@@ -347,7 +347,7 @@ impl LinkAttempt<'_> {
         let mut target = self.lock_target()?;
         assert!(replication.is_replica(), "a master gets a link to a master");
         assert!(replication.is_link(0), "a second link could change the dataset");
-        (target.has_moved, target.consent) = (false, Consent::Unasked);
+        (target.has_moved, target.consent) = (false, SyncConsent::Unasked);
         replication.master_io_ms.store(clock::steady_ms(), Ordering::Relaxed);
         replication.link.store(id, Ordering::Relaxed);
         replication.link_state.store(LinkState::Up);

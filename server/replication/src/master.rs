@@ -1,8 +1,8 @@
 //! The master's side of replication. For a master, a replica is a connection with a cursor in the write log.
 
-use crate::full_sync::{Kind, Waiting};
+use crate::full_sync::{SnapshotKind, WaitingReplica};
 use crate::replica::{Replica, ReplicaState, STOP_MARK, announced_ip, replica_label};
-use crate::{Replication, Watched};
+use crate::{Replication, SentinelMonitoring};
 use disk::Recipient;
 use os::{Socket, clock, log};
 use session::{Conn, Feed, FeedState, Mail, ReplicaHandshake, Request};
@@ -47,12 +47,12 @@ impl Replication {
         // A snapshot without keys must not be kept as the RDB file.
         let diskless = !needs_length && (functions_only || self.settings().repl_diskless_sync);
         let kind =
-            Kind { diskless, functions_only, recipient: handshake.map_or(Recipient::OwnFiles, recipient) };
+            SnapshotKind { diskless, functions_only, recipient: handshake.map_or(Recipient::OwnFiles, recipient) };
         let label = replica_label(handshake, conn.session().peer());
         let client = conn.session().id();
         let since_ms = clock::steady_ms();
         let snapshot_only = handshake.is_some_and(|said| said.snapshot_only);
-        let waiting = Waiting { client, socket, kind, expects_fullresync, snapshot_only, label, since_ms };
+        let waiting = WaitingReplica { client, socket, kind, expects_fullresync, snapshot_only, label, since_ms };
         if let Some(offset) = self.request_full_sync(waiting) {
             // The log may have dropped this offset if the other replicas are gone. Then this replica must
             // reconnect.
@@ -112,9 +112,9 @@ impl Replication {
                 self.target.lock().remember_peer(sentinel::Address::parse(&address));
             }
             // Let the Sentinels discover this replica now, because a failover does not reconfigure unknown replicas.
-            self.watched().filter(Watched::is_watched).inspect(Watched::ask_for_info);
+            self.watched().filter(SentinelMonitoring::is_watched).inspect(SentinelMonitoring::ask_for_info);
         }
-        self.recorder.ring();
+        self.recorder.notify();
         conn.become_replica(feed);
     }
 

@@ -15,9 +15,9 @@
 //! A replica that [outranks](Lineage::outranks) its master refuses it, and waits to be promoted.
 
 use crate::Replication;
-use crate::attempt::{LinkAttempt, fault};
+use crate::attempt::{LinkAttempt, sync_error};
 use crate::recorder::OBJECTION_MS;
-use crate::target::{Consent, Master};
+use crate::target::{SyncConsent, Master};
 use os::log;
 use peers::Peer;
 use protocol::lineage::{Lineage, Start, Term};
@@ -39,7 +39,7 @@ const REPLY_MAX: u64 = 64 * 1024;
 
 /// The result of checking the master's dataset before PSYNC.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum MasterCheck {
     /// The master's dataset may replace this node's. The lineage is empty if the master did not report one.
     Acceptable(Lineage),
     /// The master's dataset is acceptable only if its snapshot has keys, or it continues this node's replication
@@ -47,14 +47,14 @@ pub(crate) enum Verdict {
     Unknown,
 }
 
-impl Verdict {
+impl MasterCheck {
     /// Returns the lineage of the master, which is empty if it is unknown.
     pub(crate) fn lineage(&self) -> &Lineage {
         static UNKNOWN: Lineage =
             Lineage { terms: Vec::new(), has_keys: false, start: Start::Own, is_blank: false };
         match self {
-            Verdict::Acceptable(lineage) => lineage,
-            Verdict::Unknown => &UNKNOWN,
+            MasterCheck::Acceptable(lineage) => lineage,
+            MasterCheck::Unknown => &UNKNOWN,
         }
     }
 }
@@ -94,7 +94,7 @@ impl Replication {
         if target.master.is_none() || self.is_link_up() {
             return;
         }
-        if matches!(std::mem::replace(&mut target.consent, Consent::Given), Consent::Refused { .. }) {
+        if matches!(std::mem::replace(&mut target.consent, SyncConsent::Given), SyncConsent::Refused { .. }) {
             log::notice("Accepted the master's dataset. It replaces this replica's data.");
             target.generation += 1;
             self.target_changed.notify_all();
@@ -114,12 +114,12 @@ impl Replication {
 impl LinkAttempt<'_> {
     /// Checks a Balas master. If this node is ahead only by pings, it rewinds its log so that a partial resync is
     /// possible.
-    pub(crate) fn check_balas(&self, wire: &mut Peer<'_>) -> io::Result<Verdict> {
+    pub(crate) fn check_balas(&self, wire: &mut Peer<'_>) -> io::Result<MasterCheck> {
         let replid = self.replication.data.history().ids().replid;
         let reply = wire.ask(&[b"REPLCONF", b"history", replid.as_bytes()])?;
         let words: Vec<&str> = reply.strip_prefix('+').unwrap_or_default().splitn(4, ' ').collect();
         let [node_id, loss, left_at, rest @ ..] = &words[..] else {
-            return Err(fault(format!(
+            return Err(sync_error(format!(
                 "Master is currently unable to PSYNC but should be in the future: {reply}"
             )));
         };
@@ -129,16 +129,16 @@ impl LinkAttempt<'_> {
         let left_at = left_at.parse().ok();
         left_at.map_or(Ok(()), |offset| self.go_back_to(offset))?;
         match rest.first().and_then(|text| Lineage::parse(text)) {
-            Some(lineage) => self.decide(&lineage, "").map(|()| Verdict::Acceptable(lineage)),
+            Some(lineage) => self.decide(&lineage, "").map(|()| MasterCheck::Acceptable(lineage)),
             None => {
                 let lineage = lineage_of_format_3(replid, loss, left_at);
-                self.decide(&lineage, "").map(|()| Verdict::Acceptable(Lineage::default()))
+                self.decide(&lineage, "").map(|()| MasterCheck::Acceptable(Lineage::default()))
             }
         }
     }
 
     /// Checks a Redis or Valkey master, as far as the replication user's permissions allow.
-    pub(crate) fn check_other(&self, wire: &mut Peer<'_>) -> io::Result<Verdict> {
+    pub(crate) fn check_other(&self, wire: &mut Peer<'_>) -> io::Result<MasterCheck> {
         if self.master.node_id.is_some()
             && let Some(id) = self.inquire(wire, "CLUSTER MYID")?
         {
@@ -151,14 +151,14 @@ impl LinkAttempt<'_> {
             let info = self.inquire(wire, "INFO")?;
             match info.and_then(|info| self.lineage_in(&info)) {
                 Some((lineage, replid)) => self.decide(&lineage, &replid)?,
-                None => return Ok(Verdict::Unknown),
+                None => return Ok(MasterCheck::Unknown),
             }
         }
-        Ok(Verdict::Acceptable(Lineage::default()))
+        Ok(MasterCheck::Acceptable(Lineage::default()))
     }
 
     /// Returns the master's current offset, if it is available.
-    pub(crate) fn master_offset(&self, wire: &mut Peer<'_>, verdict: &Verdict) -> io::Result<Option<u64>> {
+    pub(crate) fn master_offset(&self, wire: &mut Peer<'_>, verdict: &MasterCheck) -> io::Result<Option<u64>> {
         if let Some(term) = verdict.lineage().terms.last() {
             return Ok(Some(term.end));
         }
@@ -188,7 +188,7 @@ impl LinkAttempt<'_> {
         let lineage = if self.was_refused(replid)
             || has_started_empty && self.is_new_history(replid, offset, is_unused)
         {
-            begun_anew(replid)
+            empty_start_lineage(replid)
         } else {
             let terms =
                 previous.map(|(id, end)| Term::new(id, end)).into_iter().chain([Term::new(replid, offset)]);
@@ -197,10 +197,10 @@ impl LinkAttempt<'_> {
         Some((lineage, replid.to_owned()))
     }
 
-    /// Checks a full sync after [`Verdict::Unknown`]. `has_keys` is false if the snapshot is known to have none.
+    /// Checks a full sync after [`MasterCheck::Unknown`]. `has_keys` is false if the snapshot is known to have none.
     pub(crate) fn check_snapshot(&self, replid: &str, offset: u64, has_keys: bool) -> io::Result<()> {
         let is_lost = self.was_refused(replid) || !has_keys && self.is_new_history(replid, offset, true);
-        if is_lost { self.decide(&begun_anew(replid), replid) } else { Ok(()) }
+        if is_lost { self.decide(&empty_start_lineage(replid), replid) } else { Ok(()) }
     }
 
     /// Whether a server with this replication ID and offset has started from scratch. A server that only changed its ID
@@ -213,7 +213,7 @@ impl LinkAttempt<'_> {
 
     /// Whether the master was refused with this replication ID. It may have accepted writes since.
     fn was_refused(&self, replid: &str) -> bool {
-        matches!(&self.replication.target.lock().consent, Consent::Refused { replid: id } if id == replid)
+        matches!(&self.replication.target.lock().consent, SyncConsent::Refused { replid: id } if id == replid)
     }
 
     /// Fails if this node has newer data than the master. For a master that cannot report later how it started, pass
@@ -224,7 +224,7 @@ impl LinkAttempt<'_> {
         let can_take_over = replication.can_take_over();
         let mut target = self.lock_target()?;
         let is_restored = own.start == Start::Restored;
-        if target.consent != Consent::Given {
+        if target.consent != SyncConsent::Given {
             let has_claim = target.has_history() || target.loaded.are_foreign && master.is_blank;
             let may_refuse = is_restored || has_claim && can_take_over;
             // Outside a cluster, a configuration file can make a master the replica of its predecessor.
@@ -232,13 +232,13 @@ impl LinkAttempt<'_> {
             if may_refuse
                 && (is_successor || own.outranks(master, replication.ever_synced.load(Ordering::Relaxed)))
             {
-                let refused = Consent::Refused { replid: replid.to_owned() };
-                if std::mem::replace(&mut target.consent, refused) == Consent::Unasked {
+                let refused = SyncConsent::Refused { replid: replid.to_owned() };
+                if std::mem::replace(&mut target.consent, refused) == SyncConsent::Unasked {
                     self.log_refusal(is_restored, master);
                 }
-                return Err(fault("the master has lost data"));
+                return Err(sync_error("the master has lost data"));
             }
-            target.consent = Consent::Unasked;
+            target.consent = SyncConsent::Unasked;
         }
         target.was_master = false;
         Ok(())
@@ -267,7 +267,7 @@ impl LinkAttempt<'_> {
             return Ok(());
         }
         let found = found.map_or("not a cluster node".to_owned(), |id| format!("node {}", id.escape_debug()));
-        Err(fault(format!(
+        Err(sync_error(format!(
             "The server at {host}:{port} is {found}, but the master of this replica is {expected}."
         )))
     }
@@ -288,7 +288,7 @@ impl LinkAttempt<'_> {
         }
         let len =
             head.strip_prefix('$').and_then(|len| len.parse::<u64>().ok()).filter(|len| *len <= REPLY_MAX);
-        let len = len.ok_or_else(|| fault(format!("Unexpected reply to {command} from master: {head}")))?;
+        let len = len.ok_or_else(|| sync_error(format!("Unexpected reply to {command} from master: {head}")))?;
         let mut text = vec![0; len as usize + 2];
         wire.input.read_exact(&mut text)?;
         Ok(Some(String::from_utf8_lossy(&text).trim_end().to_owned()))
@@ -296,7 +296,7 @@ impl LinkAttempt<'_> {
 }
 
 /// Returns the lineage of a server that has started without data.
-fn begun_anew(replid: &str) -> Lineage {
+fn empty_start_lineage(replid: &str) -> Lineage {
     Lineage { terms: vec![Term::provisional(replid, 0)], ..Lineage::default() }
 }
 
@@ -304,7 +304,7 @@ fn begun_anew(replid: &str) -> Lineage {
 /// ended.
 fn lineage_of_format_3(replid: String, loss: &str, left_at: Option<u64>) -> Lineage {
     let terms = match (loss, left_at) {
-        ("empty", _) => return begun_anew("-"),
+        ("empty", _) => return empty_start_lineage("-"),
         ("crashed", _) => {
             left_at.map(|end| Term::new(replid, end)).into_iter().chain([Term::provisional("-", 0)]).collect()
         }

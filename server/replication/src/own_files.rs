@@ -4,9 +4,9 @@
 //! mistake, an operator can restore them. [`LinkAttempt::keep_files`] runs before each sync.
 
 use crate::Replication;
-use crate::attempt::{LinkAttempt, fault};
+use crate::attempt::{LinkAttempt, sync_error};
 use crate::recorder::LoadedFiles;
-use crate::target::Consent;
+use crate::target::SyncConsent;
 use config::strerror;
 use disk::{BACKUP_MARK, Worth};
 use os::log;
@@ -111,7 +111,7 @@ impl LinkAttempt<'_> {
             has_keys_of_shard: own.has_keys && (target.has_history() || self.master.node_id.is_none()),
         };
         let Some(reason) = facts.reason_to_keep().filter(|_| !target.has_kept_files) else { return Ok(()) };
-        let has_consent = target.consent == Consent::Given;
+        let has_consent = target.consent == SyncConsent::Given;
         drop(target);
         if facts.master != MasterData::HasAllWrites {
             replication.disk.save_before_keeping();
@@ -129,7 +129,7 @@ impl LinkAttempt<'_> {
                     ) =>
             {
                 let command = self.master.command_to_accept();
-                Err(fault(format!(
+                Err(sync_error(format!(
                     "This replica will not synchronize until it can preserve its files. To discard them, run on this replica: {command}"
                 )))
             }
@@ -169,7 +169,7 @@ impl Replication {
             Err(error) => format!("{why} Its old files can't be kept: {}", strerror(error)),
         });
         // The `record` thread deletes the sets that exceed the limits.
-        self.recorder.ring();
+        self.recorder.notify();
         kept.map(drop)
     }
 }

@@ -10,7 +10,7 @@ pub(crate) const MARK_LEN: usize = 40;
 
 /// The master's snapshot cannot be saved to disk. Another attempt will probably fail, too.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum FileFault {
+pub(crate) enum SnapshotFileError {
     #[error("Opening the temp file needed for MASTER <-> REPLICA synchronization: {}", strerror(.0))]
     Open(io::Error),
     #[error(
@@ -20,9 +20,9 @@ pub(crate) enum FileFault {
     Write(io::Error),
 }
 
-impl From<FileFault> for io::Error {
-    fn from(fault: FileFault) -> io::Error {
-        io::Error::other(fault)
+impl From<SnapshotFileError> for io::Error {
+    fn from(sync_error: SnapshotFileError) -> io::Error {
+        io::Error::other(sync_error)
     }
 }
 
@@ -31,19 +31,19 @@ impl From<FileFault> for io::Error {
 const HEAD_BYTES: usize = 4096;
 
 /// A reader that calls a function before it reads beyond the first [`HEAD_BYTES`].
-pub(crate) struct WithHead<'a, R> {
+pub(crate) struct PrefixHookReader<'a, R> {
     source: R,
     head_bytes_left: usize,
     after_head: Option<&'a mut dyn FnMut() -> io::Result<()>>,
 }
 
-impl<'a, R> WithHead<'a, R> {
-    pub(crate) fn new(source: R, after_head: &'a mut dyn FnMut() -> io::Result<()>) -> WithHead<'a, R> {
-        WithHead { source, head_bytes_left: HEAD_BYTES, after_head: Some(after_head) }
+impl<'a, R> PrefixHookReader<'a, R> {
+    pub(crate) fn new(source: R, after_head: &'a mut dyn FnMut() -> io::Result<()>) -> PrefixHookReader<'a, R> {
+        PrefixHookReader { source, head_bytes_left: HEAD_BYTES, after_head: Some(after_head) }
     }
 }
 
-impl<R: Read> Read for WithHead<'_, R> {
+impl<R: Read> Read for PrefixHookReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.head_bytes_left == 0 {
             self.after_head.take().map_or(Ok(()), |after_head| after_head())?;
@@ -59,7 +59,7 @@ pub(crate) fn receive_exactly(wire: &mut Peer<'_>, file: &mut TemporaryFile, len
     while left > 0 {
         let bytes = peek(wire)?;
         let taken = left.min(bytes.len() as u64) as usize;
-        file.write_all(&bytes[..taken]).map_err(FileFault::Write)?;
+        file.write_all(&bytes[..taken]).map_err(SnapshotFileError::Write)?;
         wire.input.consume(taken);
         left -= taken as u64;
     }
@@ -75,14 +75,14 @@ pub(crate) fn receive_until(wire: &mut Peer<'_>, file: &mut TemporaryFile, mark:
         let before = window.len();
         window.extend_from_slice(peek(wire)?);
         if let Some(at) = memchr::memmem::find(&window, mark) {
-            file.write_all(&window[..at]).map_err(FileFault::Write)?;
+            file.write_all(&window[..at]).map_err(SnapshotFileError::Write)?;
             wire.input.consume(at + mark.len() - before);
             return Ok(written + at as u64);
         }
         wire.input.consume(window.len() - before);
         // The end of the window may be the beginning of the marker.
         let complete = window.len().saturating_sub(mark.len() - 1);
-        file.write_all(&window[..complete]).map_err(FileFault::Write)?;
+        file.write_all(&window[..complete]).map_err(SnapshotFileError::Write)?;
         written += complete as u64;
         window.drain(..complete);
     }

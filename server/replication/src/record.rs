@@ -16,7 +16,7 @@ const LAST_LINE: &str = "end";
 pub(crate) const ADDRESSES_MAX: usize = 6;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Record {
+pub(crate) struct RestartRecord {
     /// The dataset's lineage. The newest term's end is stored as 0, because only the data files have the real offset.
     pub lineage: Lineage,
     /// The master from which the dataset came. On a master: its [predecessor](super::Replication::predecessor).
@@ -33,7 +33,7 @@ pub(crate) struct Record {
     pub dump_digest: Option<String>,
     /// The RDB file found at startup does not match `dump_digest`. This field is not saved.
     pub has_other_dump: bool,
-    pub end: End,
+    pub end: ShutdownKind,
     pub rules: Option<RestartRules>,
     /// The last replication position at which a master's dataset was seen to be empty.
     pub empty_at: Option<Term>,
@@ -56,13 +56,13 @@ pub(crate) struct Record {
     pub overruled: Vec<Address>,
     /// Under Sentinel: this server's most recent replicas, which are named in the log while it waits for them.
     pub replicas: Vec<Address>,
-    /// See [`Watched::note_login`](super::Watched::note_login).
+    /// See [`SentinelMonitoring::note_login`](super::SentinelMonitoring::note_login).
     pub shares_password: bool,
 }
 
 /// How a process exited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) enum End {
+pub(crate) enum ShutdownKind {
     /// The process is running, or has crashed.
     #[default]
     Open,
@@ -73,7 +73,7 @@ pub(crate) enum End {
 
 /// What a process knows about the dataset that it has loaded.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Restart {
+pub(crate) struct RestartAssessment {
     /// The lineage of the files.
     pub lineage: Lineage,
     /// The new term is provisional: a replica that is ahead of the files has writes that this node has lost by accident.
@@ -82,9 +82,9 @@ pub(crate) struct Restart {
     pub is_complete: bool,
 }
 
-impl Record {
+impl RestartRecord {
     /// Assesses the loaded files against this record.
-    pub(crate) fn restart(&self, files: &Files, has_keys: bool) -> Restart {
+    pub(crate) fn restart(&self, files: &Files, has_keys: bool) -> RestartAssessment {
         let point = self.point_of(files);
         let mut lineage = Lineage { has_keys, ..self.lineage.clone() };
         match (files, &point) {
@@ -113,7 +113,7 @@ impl Record {
             () if !is_recorded => Start::Unknown,
             () if self.was_replaced(is_aof, point.as_ref()) => Start::Replaced,
             // An operator may have restored a copy of the last save, which looks like this node's own file.
-            () if self.end == End::Unsaved && lineage.start == Start::Own => Start::Unknown,
+            () if self.end == ShutdownKind::Unsaved && lineage.start == Start::Own => Start::Unknown,
             () => lineage.start,
         };
         let is_provisional = match lineage.start {
@@ -122,14 +122,14 @@ impl Record {
             Start::Own if is_aof && has_keys && point.is_none() => self.lineage.is_provisional(),
             Start::Own | Start::Unknown => true,
         };
-        let is_saved = self.end == End::Saved && point == self.files_at;
+        let is_saved = self.end == ShutdownKind::Saved && point == self.files_at;
         let is_complete = is_saved || has_keys && !is_recorded || is_aof && (has_keys || point.is_some());
         // A power failure right after a promotion can lose writes that the predecessor has.
         let ends_before_promotion = self.source.is_some()
-            && self.end == End::Open
+            && self.end == ShutdownKind::Open
             && !self.is_intact
             && point.is_some_and(|point| point.end < self.promoted_at);
-        Restart {
+        RestartAssessment {
             lineage,
             is_provisional,
             is_complete: is_complete && !self.may_lack_data && !ends_before_promotion,
@@ -139,14 +139,14 @@ impl Record {
     /// Whether the RDB file of a node without persistence holds its latest dataset, because SAVE or BGSAVE had just
     /// written it.
     pub(crate) fn is_last_dataset(&self, files: &Files) -> bool {
-        let is_newer_than_record = self.end == End::Open && self.point_of(files) != self.files_at;
-        self.end == End::Saved || self.source.is_some() && (self.is_unchanged || is_newer_than_record)
+        let is_newer_than_record = self.end == ShutdownKind::Open && self.point_of(files) != self.files_at;
+        self.end == ShutdownKind::Saved || self.source.is_some() && (self.is_unchanged || is_newer_than_record)
     }
 
     /// Whether the AOF was truncated or edited after a crash. In other cases, the files' replication position reveals a
     /// change.
     pub(crate) fn was_aof_changed(&self, files: &Files) -> bool {
-        self.end == End::Open && matches!(files, Files::Aof { is_damaged: true, .. })
+        self.end == ShutdownKind::Open && matches!(files, Files::Aof { is_damaged: true, .. })
     }
 
     /// Returns the files' replication position. An RDB file contains none if offsets were not being tracked.
@@ -162,7 +162,7 @@ impl Record {
 
     /// Whether nonempty files at `point` differ from the ones that the previous process wrote.
     fn was_replaced(&self, is_aof: bool, point: Option<&Term>) -> bool {
-        if self.end != End::Open {
+        if self.end != ShutdownKind::Open {
             return point != self.files_at.as_ref();
         }
         // The process may have crashed after a save, but before updating this record.
@@ -181,17 +181,17 @@ impl Record {
     }
 
     /// Whether the records differ only in fields that need not survive a power failure.
-    pub(crate) fn is_like(&self, other: &Record) -> bool {
-        *self == Record { empty_at: self.empty_at.clone(), served_ms: self.served_ms, ..other.clone() }
+    pub(crate) fn is_like(&self, other: &RestartRecord) -> bool {
+        *self == RestartRecord { empty_at: self.empty_at.clone(), served_ms: self.served_ms, ..other.clone() }
     }
 
     /// Returns `None` unless the text is a whole record. Unknown lines are ignored, so that later versions can add some.
-    pub(crate) fn parse(text: &str) -> Option<Record> {
+    pub(crate) fn parse(text: &str) -> Option<RestartRecord> {
         let body = text.strip_prefix(FIRST_LINE)?.trim_end().strip_suffix(LAST_LINE)?;
         let field = |name: &str| body.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         let addresses =
             |name| field(name).unwrap_or_default().split(',').filter_map(Address::parse).collect();
-        Some(Record {
+        Some(RestartRecord {
             lineage: Lineage::parse(field("lineage")?)?,
             source: field("source").map(str::to_owned),
             promoted_at: field("promoted-at").and_then(|offset| offset.parse().ok()).unwrap_or(0),
@@ -199,9 +199,9 @@ impl Record {
             is_intact: field("intact").is_some(),
             files_at: field("files-at").and_then(Term::parse),
             end: match field("stopped") {
-                None => End::Open,
-                Some("saved") => End::Saved,
-                Some(_) => End::Unsaved,
+                None => ShutdownKind::Open,
+                Some("saved") => ShutdownKind::Saved,
+                Some(_) => ShutdownKind::Unsaved,
             },
             rules: field("sentinels").and_then(RestartRules::parse),
             empty_at: field("empty-at").and_then(Term::parse),
@@ -221,13 +221,13 @@ impl Record {
     }
 
     /// Converts the files of format 3: `replication.state` and `watched-by-sentinels-PORT`. Either text can be empty.
-    pub(crate) fn of_format_3(state: &str, rules: &str) -> Record {
-        let record = Record { rules: RestartRules::parse(rules), ..Record::default() };
+    pub(crate) fn of_format_3(state: &str, rules: &str) -> RestartRecord {
+        let record = RestartRecord { rules: RestartRules::parse(rules), ..RestartRecord::default() };
         let words: Vec<&str> = state.strip_suffix('\n').unwrap_or_default().splitn(6, ' ').collect();
         let [role, _created, replid, replid2, second_offset, rest @ ..] = &words[..] else { return record };
         let previous = second_offset.parse::<u64>().ok().and_then(|offset| offset.checked_sub(1));
         let terms = previous.map(|end| Term::new(*replid2, end)).into_iter().chain([Term::new(*replid, 0)]);
-        Record {
+        RestartRecord {
             lineage: Lineage { terms: terms.collect(), ..Lineage::default() },
             source: rest.first().filter(|_| *role == "replica").map(|name| (*name).to_owned()),
             // An RDB file without an offset is older than every replica.
@@ -237,12 +237,12 @@ impl Record {
     }
 }
 
-impl fmt::Display for Record {
+impl fmt::Display for RestartRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let stopped = match self.end {
-            End::Open => None,
-            End::Saved => Some("saved".to_owned()),
-            End::Unsaved => Some("unsaved".to_owned()),
+            ShutdownKind::Open => None,
+            ShutdownKind::Saved => Some("saved".to_owned()),
+            ShutdownKind::Unsaved => Some("unsaved".to_owned()),
         };
         let flag = |is_set: bool| is_set.then(|| "1".to_owned());
         let fields = [
@@ -279,9 +279,9 @@ impl fmt::Display for Record {
 mod tests {
     use super::*;
 
-    fn record(lines: &str) -> Record {
+    fn record(lines: &str) -> RestartRecord {
         let text = format!("{FIRST_LINE}\n{}\n{LAST_LINE}\n", lines.replace("; ", "\n"));
-        let record = Record::parse(&text).expect("a record");
+        let record = RestartRecord::parse(&text).expect("a record");
         assert_eq!(record.to_string(), text);
         record
     }
@@ -295,8 +295,8 @@ mod tests {
     }
 
     /// Returns the lineage that a master reports after this restart, with `n` as its new term.
-    fn reported(record: &Record, files: &Files, has_keys: bool) -> String {
-        let Restart { mut lineage, is_provisional, .. } = record.restart(files, has_keys);
+    fn reported(record: &RestartRecord, files: &Files, has_keys: bool) -> String {
+        let RestartAssessment { mut lineage, is_provisional, .. } = record.restart(files, has_keys);
         lineage.push(Term { is_provisional, ..Term::new("n", 0) });
         lineage.to_string()
     }
@@ -304,7 +304,7 @@ mod tests {
     #[test]
     fn only_a_whole_record_counts() {
         let text = record("lineage own 1 a:5,b:0; source ::1:6379; files-at a:3; served 17").to_string();
-        assert!((0..text.len() - 1).all(|len| Record::parse(&text[..len]).is_none()));
+        assert!((0..text.len() - 1).all(|len| RestartRecord::parse(&text[..len]).is_none()));
     }
 
     #[test]
@@ -380,14 +380,14 @@ mod tests {
 
     #[test]
     fn the_files_of_format_3_are_converted() {
-        let replica = Record::of_format_3("replica 17 b a 6 10.0.0.1:6379\n", "confirmations=2,guard=1\n");
+        let replica = RestartRecord::of_format_3("replica 17 b a 6 10.0.0.1:6379\n", "confirmations=2,guard=1\n");
         assert_eq!(replica.source.as_deref(), Some("10.0.0.1:6379"));
         assert!(replica.rules.is_some_and(|rules| rules.confirmations == 2 && rules.keeps_data));
         for state in ["master 17 b 0 -1\n", "unsaved 17 b 0 -1 12.34.56\n"] {
-            let master = Record::of_format_3(state, "");
+            let master = RestartRecord::of_format_3(state, "");
             assert_eq!(reported(&master, &dump("b:7"), true), "own 1 b:7,n:0?");
             assert_eq!(reported(&master, &dump(""), true), "own 1 -:0?,n:0?");
         }
-        assert_eq!(Record::of_format_3("master 17 b", ""), Record::default());
+        assert_eq!(RestartRecord::of_format_3("master 17 b", ""), RestartRecord::default());
     }
 }

@@ -1,7 +1,7 @@
 //! Stores the [record](super::record) in `replication-PORT.state`. The name contains the port, because servers can
 //! share a directory.
 
-use crate::record::Record;
+use crate::record::RestartRecord;
 use config::{Settings, replace_file, strerror};
 use os::{clock, log};
 use std::fs::{self, File, OpenOptions};
@@ -15,7 +15,7 @@ const SAVE_AGAIN_MS: i64 = 10_000;
 #[derive(Default)]
 pub(crate) struct RecordFile {
     /// The path and content of the saved file.
-    saved: Option<(PathBuf, Record)>,
+    saved: Option<(PathBuf, RestartRecord)>,
     /// Old files to delete after the next save.
     obsolete: Vec<PathBuf>,
     /// When the file could not be written.
@@ -24,12 +24,12 @@ pub(crate) struct RecordFile {
 
 impl RecordFile {
     /// Reads the previous process's record, or returns an empty one.
-    pub(crate) fn open(settings: &Settings) -> (RecordFile, Record) {
+    pub(crate) fn open(settings: &Settings) -> (RecordFile, RestartRecord) {
         let old = ["replication.state".to_owned(), format!("watched-by-sentinels-{}", settings.own_port())];
         let [state, rules] = old.map(|name| settings.dir.join(name));
         let own = path(settings);
         // Files of format 3 take precedence: the first save removes them, so any that exist are newer than the record.
-        match (read(&state), read(&rules), read(&own).map(|text| Record::parse(&text))) {
+        match (read(&state), read(&rules), read(&own).map(|text| RestartRecord::parse(&text))) {
             (None, None, Some(Some(record))) => {
                 (RecordFile { saved: Some((own, record.clone())), ..RecordFile::default() }, record)
             }
@@ -39,19 +39,19 @@ impl RecordFile {
                 }
                 let obsolete = [state, rules, own].into_iter().filter(|path| path.exists()).collect();
                 let record =
-                    Record::of_format_3(&state_text.unwrap_or_default(), &rules_text.unwrap_or_default());
+                    RestartRecord::of_format_3(&state_text.unwrap_or_default(), &rules_text.unwrap_or_default());
                 (RecordFile { obsolete, ..RecordFile::default() }, record)
             }
         }
     }
 
-    pub(crate) fn saved(&self) -> Option<&Record> {
+    pub(crate) fn saved(&self) -> Option<&RestartRecord> {
         self.saved.as_ref().map(|(_, record)| record)
     }
 
     /// Saves `record`, or removes the file if it is `None`. After an error, calls are ignored until the retry delay has
     /// passed.
-    pub(crate) fn store(&mut self, settings: &Settings, record: Option<Record>) {
+    pub(crate) fn store(&mut self, settings: &Settings, record: Option<RestartRecord>) {
         let wanted = record.map(|record| (path(settings), record));
         let now_ms = clock::steady_ms();
         if self.failed_ms.is_some_and(|at_ms| now_ms - at_ms < SAVE_AGAIN_MS) {
@@ -76,9 +76,9 @@ impl RecordFile {
     }
 
     /// Writes the file. If only the frequently changing fields differ, overwrites it in place without an fsync.
-    fn write(&self, path: &Path, record: &Record) -> io::Result<()> {
+    fn write(&self, path: &Path, record: &RestartRecord) -> io::Result<()> {
         let text = record.to_string();
-        let fits = |(own, old): &(PathBuf, Record)| {
+        let fits = |(own, old): &(PathBuf, RestartRecord)| {
             own == path && old.is_like(record) && old.to_string().len() == text.len()
         };
         if self.saved.as_ref().is_some_and(fits)

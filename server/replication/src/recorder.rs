@@ -5,7 +5,7 @@
 
 use crate::Replication;
 use crate::dump_id::DumpId;
-use crate::record::{ADDRESSES_MAX, End, Record};
+use crate::record::{ADDRESSES_MAX, ShutdownKind, RestartRecord};
 use crate::record_file::RecordFile;
 use config::{Config, Settings};
 use os::{clock, log, random};
@@ -39,11 +39,11 @@ pub(crate) struct LoadedFiles {
 
 pub(crate) struct Recorder {
     /// The previous process's record.
-    pub(crate) last: Record,
+    pub(crate) last: RestartRecord,
     /// Locked while the file is changed. `None` when the process is ending.
     file: Mutex<Option<RecordFile>>,
-    notes: Mutex<Notes>,
-    /// The saved value of [`Record::is_intact`].
+    notes: Mutex<RecorderState>,
+    /// The saved value of [`RestartRecord::is_intact`].
     says_intact: AtomicBool,
     /// The loaded files were recorded as intact by the previous process, or an operator has declared them
     /// authoritative.
@@ -52,7 +52,7 @@ pub(crate) struct Recorder {
 }
 
 #[derive(Default)]
-struct Notes {
+struct RecorderState {
     /// The value of [`Dataset::changes`](store::Dataset::changes) after startup.
     changes: u64,
     /// This node has served as a master of a cluster.
@@ -63,7 +63,7 @@ struct Notes {
     /// When the first write was noticed, and when a replica last objected, by [`clock::steady_ms`].
     first_write_ms: Option<i64>,
     objected_ms: Option<i64>,
-    /// [`Record::empty_at`], and the number of changes until then.
+    /// [`RestartRecord::empty_at`], and the number of changes until then.
     empty: Option<(Term, u64)>,
     /// The Sentinels' restart rules, as last saved.
     saved_rules: Option<RestartRules>,
@@ -73,9 +73,9 @@ struct Notes {
     has_persistent_peer: Option<bool>,
     /// The dataset [is blank](Lineage::is_blank) until its change count exceeds this value.
     blank_until: Option<u64>,
-    /// [`Record::replicas`].
+    /// [`RestartRecord::replicas`].
     replicas: Vec<Address>,
-    /// [`Record::sync_file`].
+    /// [`RestartRecord::sync_file`].
     sync_file: Option<String>,
 }
 
@@ -86,17 +86,17 @@ impl Recorder {
             if config.is_sentinel { Default::default() } else { RecordFile::open(&settings) };
         if settings.cluster_enabled && !settings.dir.join(&settings.cluster_config_file).exists() {
             // This node gets a new ID, so the record has another node's history.
-            last = Record { sync_file: last.sync_file, ..Record::default() };
+            last = RestartRecord { sync_file: last.sync_file, ..RestartRecord::default() };
         }
         last.has_other_dump = last
             .dump_digest
             .as_ref()
             .is_some_and(|known| DumpId::Content.read(&settings).is_some_and(|now| now != *known));
-        let notes = Mutex::new(Notes {
+        let notes = Mutex::new(RecorderState {
             saved_rules: last.rules,
             sync_file: last.sync_file.clone(),
             blank_until: (last.lineage.is_blank || last.lineage.terms.is_empty()).then_some(0),
-            ..Notes::default()
+            ..RecorderState::default()
         });
         let says_intact = AtomicBool::new(last.is_intact);
         let has_intact_files = AtomicBool::new(false);
@@ -109,8 +109,8 @@ impl Recorder {
     }
 
     /// Wakes the `record` thread to update the file.
-    pub(crate) fn ring(&self) {
-        self.bell.ring();
+    pub(crate) fn notify(&self) {
+        self.bell.notify();
     }
 
     /// Records a possible objection to the provisional term. An objecting replica keeps retrying, which keeps the term
@@ -145,7 +145,7 @@ impl Recorder {
     pub(crate) fn note_chosen(&self, changes: u64) {
         let mut notes = self.notes.lock();
         (notes.changes, notes.is_complete, notes.blank_until) = (changes, true, None);
-        self.ring();
+        self.notify();
     }
 
     /// Whether fewer replicas have connected than this server had before its restart.
@@ -170,7 +170,7 @@ impl Recorder {
     /// Whether this node has just started after a clean shutdown that saved its data. The other nodes may be about to
     /// start too.
     pub(crate) fn is_planned_start(&self) -> bool {
-        self.last.end == End::Saved
+        self.last.end == ShutdownKind::Saved
             && self.notes.lock().loaded_ms.is_none_or(|at_ms| clock::steady_ms() - at_ms < PLANNED_START_MS)
     }
 
@@ -208,7 +208,7 @@ impl Replication {
     /// Whether this master was shut down cleanly, and no node in its shard persists data. An offline node then has no
     /// data to wait for.
     pub fn is_stopped_cache(&self) -> bool {
-        self.recorder.last.is_cache && self.recorder.last.end != End::Open
+        self.recorder.last.is_cache && self.recorder.last.end != ShutdownKind::Open
     }
 
     /// Gives the dataset its lineage. `is_marked`: the files had the restore marker.
@@ -312,7 +312,7 @@ impl Replication {
 
     /// Whether acknowledging a write is unsafe, because the saved record claims a durability that the current fsync
     /// settings do not provide.
-    pub fn record_promises_too_much(&self) -> bool {
+    pub fn record_overstates_durability(&self) -> bool {
         self.recorder.says_intact.load(Ordering::Relaxed) && !self.syncs_without_exception()
     }
 
@@ -334,7 +334,7 @@ impl Replication {
         let is_blank = master.is_blank && !self.has_data() && !disk::has_data(&self.settings().dbfilename);
         let blank_until = is_blank.then(|| self.data.changes());
         self.recorder.notes.lock().blank_until = blank_until;
-        self.recorder.ring();
+        self.recorder.notify();
     }
 
     /// Whether there are keys, search indexes or functions.
@@ -376,7 +376,7 @@ impl Replication {
         if !self.is_replica() {
             self.data.history().settle();
             self.note_empty(1);
-            self.recorder.ring();
+            self.recorder.notify();
         }
     }
 
@@ -511,7 +511,7 @@ impl Replication {
         }
     }
 
-    fn record(&self) -> Record {
+    fn record(&self) -> RestartRecord {
         let mut lineage = self.lineage();
         // Include the current ID although its term begins only with the first full sync. A data file from that term may
         // be saved before the next record.
@@ -540,7 +540,7 @@ impl Replication {
         let has_persistent_peer = notes.has_persistent_peer.unwrap_or(!self.recorder.last.is_cache);
         let replicas = if self.watched.is_some() { notes.replicas.clone() } else { Vec::new() };
         drop(notes);
-        Record {
+        RestartRecord {
             lineage,
             source,
             promoted_at,
@@ -552,7 +552,7 @@ impl Replication {
             files_at: self.disk.saves().dump_point().filter(|_| !self.settings().appendonly),
             dump_digest: None,
             has_other_dump: false,
-            end: End::Open,
+            end: ShutdownKind::Open,
             rules: self.restart_rules(),
             empty_at,
             was_master,
@@ -581,10 +581,10 @@ impl Replication {
         self.observe();
         let mut record = self.record();
         record.end = match (is_saved, settings.appendonly) {
-            (true, _) => End::Saved,
-            (false, false) => End::Unsaved,
+            (true, _) => ShutdownKind::Saved,
+            (false, false) => ShutdownKind::Unsaved,
             // The AOF may be incomplete, so the next start treats this shutdown as a crash.
-            (false, true) => End::Open,
+            (false, true) => ShutdownKind::Open,
         };
         if self.watched.is_some()
             && !self.is_replica()

@@ -14,7 +14,7 @@
 //! in common. A server sends `*` instead of the IDs to its own configured master.
 
 use crate::link::announce_address;
-use crate::{Replication, Watched};
+use crate::{Replication, SentinelMonitoring};
 use peers::{Peer, Route};
 use sentinel::Address;
 use std::io;
@@ -94,7 +94,7 @@ impl Replication {
             Address::parse(address).is_some_and(|caller| self.target.lock().overruled.contains(&caller));
         let is_expected = is_overruled || self.is_replica() || self.recorder.misses_replica();
         if replids == OWN_MASTER || is_related && is_expected {
-            self.watched().filter(|watched| watched.server_waits(address)).inspect(Watched::ask_for_info);
+            self.watched().filter(|watched| watched.server_waits(address)).inspect(SentinelMonitoring::ask_for_info);
         }
     }
 }

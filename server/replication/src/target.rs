@@ -1,6 +1,6 @@
 //! The master that this node follows, role changes, and whether the dataset makes this node eligible for election.
 
-use crate::record::{ADDRESSES_MAX, Record};
+use crate::record::{ADDRESSES_MAX, RestartRecord};
 use crate::recorder::LoadedFiles;
 use crate::recovery::Recoveries;
 use crate::replica::STOP_MARK;
@@ -51,7 +51,7 @@ impl Master {
 
 /// The master to replicate from, and how the dataset relates to it.
 #[derive(Default)]
-pub(crate) struct Target {
+pub(crate) struct ReplicationTarget {
     /// Incremented with every change. Connection attempts for older generations are invalid.
     pub generation: u64,
     pub master: Option<Master>,
@@ -74,15 +74,15 @@ pub(crate) struct Target {
     pub has_moved: bool,
     /// When the link broke, everything that had arrived was applied.
     pub was_in_sync: bool,
-    /// [`Standing::master_has_shut_down`].
+    /// [`ElectionEligibility::master_has_shut_down`].
     master_has_shut_down: bool,
     /// This node is a former master that has not accepted another master's data.
     pub was_master: bool,
-    /// [`Record::peers`].
+    /// [`RestartRecord::peers`].
     pub former_peers: Vec<Address>,
-    /// [`Record::overruled`].
+    /// [`RestartRecord::overruled`].
     pub overruled: Vec<Address>,
-    pub consent: Consent,
+    pub consent: SyncConsent,
     /// Why this node could not apply its master's data. A full sync ends this state.
     pub failure: Option<String>,
     /// The number of such failures in a row, and the time of the last one by [`clock::steady_ms`].
@@ -94,7 +94,7 @@ pub(crate) struct Target {
 
 /// Whether the master's dataset may replace this node's.
 #[derive(Clone, PartialEq, Eq, Default)]
-pub(crate) enum Consent {
+pub(crate) enum SyncConsent {
     /// Undecided: the two lineages are compared before each sync.
     #[default]
     Unasked,
@@ -104,19 +104,19 @@ pub(crate) enum Consent {
     Given,
 }
 
-impl Target {
+impl ReplicationTarget {
     /// Restores the state from the previous process's record. Former peers are forgotten if the configuration has moved
     /// this server out of their group.
-    pub(crate) fn after(last: &Record, configured: Option<Address>) -> Target {
+    pub(crate) fn after(last: &RestartRecord, configured: Option<Address>) -> ReplicationTarget {
         let stays = configured.map_or(last.was_master, |master| last.peers.contains(&master));
         let (former_peers, overruled) =
             if stays { (last.peers.clone(), last.overruled.clone()) } else { Default::default() };
-        Target {
+        ReplicationTarget {
             was_master: last.was_master,
             former_peers,
             overruled,
             recoveries: Recoveries::at_startup(),
-            ..Target::default()
+            ..ReplicationTarget::default()
         }
     }
 
@@ -179,7 +179,7 @@ impl Target {
         let has_kept_files = self.has_kept_files && master.is_some();
         let was_master = self.was_master;
         let former_peers = std::mem::take(&mut self.former_peers);
-        let kept = Target {
+        let kept = ReplicationTarget {
             was_master,
             former_peers,
             overruled: std::mem::take(&mut self.overruled),
@@ -189,16 +189,16 @@ impl Target {
             has_kept_files,
             loaded: self.loaded,
             recoveries: self.recoveries,
-            ..Target::default()
+            ..ReplicationTarget::default()
         };
-        *self = Target { generation, master, failure, failures, ..kept };
+        *self = ReplicationTarget { generation, master, failure, failures, ..kept };
         self.remember_master();
     }
 }
 
 /// The properties of a replica's dataset that determine whether it may be elected. A master has the default values.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Standing {
+pub struct ElectionEligibility {
     pub provenance: DatasetOrigin,
     /// The link is up, or everything that had arrived was applied when it broke.
     pub was_in_sync: bool,
@@ -216,11 +216,11 @@ impl Replication {
         self.target.lock().master.as_ref().map(|master| (master.host.clone(), master.port))
     }
 
-    pub fn standing(&self) -> Standing {
+    pub fn standing(&self) -> ElectionEligibility {
         // Shortly after a planned restart, a successor may still come back with newer writes.
         let before_stop_ms = self.recorder.last.served_ms.filter(|_| self.recorder.is_planned_start());
         let target = self.target.lock();
-        Standing {
+        ElectionEligibility {
             provenance: match (target.linked_ms, target.served_ms) {
                 _ if target.master.is_some() && self.data.history().is_restored() => DatasetOrigin::Restored,
                 _ if !target.has_history() => DatasetOrigin::Foreign,
@@ -231,7 +231,7 @@ impl Replication {
             was_in_sync: self.is_link_up() || target.was_in_sync,
             master_has_shut_down: target.master_has_shut_down,
             has_failed: target.failure.is_some(),
-            master_lost_data: matches!(target.consent, Consent::Refused { .. }),
+            master_lost_data: matches!(target.consent, SyncConsent::Refused { .. }),
         }
     }
 
@@ -354,7 +354,7 @@ impl Replication {
     }
 
     /// Closes the connection to the master, and makes sure that none of its commands run any more.
-    fn close_link(&self, _: ExclusiveProof<'_>, _target: &Locked<'_, Target>) {
+    fn close_link(&self, _: ExclusiveProof<'_>, _target: &Locked<'_, ReplicationTarget>) {
         let link = self.link.swap(0, Ordering::Relaxed);
         self.unapplied_bytes.store(0, Ordering::Relaxed);
         self.in_sync.applies_until_ms.store(0, Ordering::Relaxed);
@@ -451,7 +451,7 @@ impl Replication {
     }
 
     fn role_changed(&self) {
-        self.recorder.ring();
+        self.recorder.notify();
         // An error is logged, and does not prevent the change of role.
         let _ = os::oom::adjust(&self.settings(), self.is_replica());
     }

@@ -11,10 +11,10 @@
 //! valid. After a later error, only its files remain. A successfully loaded snapshot file becomes this node's RDB file.
 
 use crate::Replication;
-use crate::attempt::{LinkAttempt, fault};
-use crate::master_check::Verdict;
-use crate::payload::{FileFault, MARK_LEN, WithHead, receive_exactly, receive_until};
-use crate::target::Consent;
+use crate::attempt::{LinkAttempt, sync_error};
+use crate::master_check::MasterCheck;
+use crate::payload::{SnapshotFileError, MARK_LEN, PrefixHookReader, receive_exactly, receive_until};
+use crate::target::SyncConsent;
 use crate::wire::keeping_alive;
 use config::{DisklessLoad, strerror};
 use disk::{LoadError, Loaded, Staged};
@@ -38,7 +38,7 @@ impl Replication {
     /// Creates the file for the master's snapshot.
     fn create_received_file(&self) -> io::Result<TemporaryFile> {
         let _claim = self.disk.snapshots().claim_files()?;
-        Ok(TemporaryFile::create(os::temporary_received()).map_err(FileFault::Open)?)
+        Ok(TemporaryFile::create(os::temporary_received()).map_err(SnapshotFileError::Open)?)
     }
 
     /// Makes the file the RDB file of this node, so that a restart does not bring the old dataset back. Returns the
@@ -64,7 +64,7 @@ impl Replication {
 pub(crate) struct FullSync {
     /// The replication ID and offset of the snapshot. A master that gets SYNC instead of PSYNC does not announce them.
     pub position: Option<(String, u64)>,
-    pub verdict: Verdict,
+    pub verdict: MasterCheck,
     pub is_balas: bool,
     /// The search indexes of this node before the transfer.
     pub own_indexes: Catalog,
@@ -80,7 +80,7 @@ impl LinkAttempt<'_> {
     /// Replaces the dataset with the master's. Returns bytes of the stream that were read after the snapshot.
     pub(crate) fn transfer(&self, wire: &mut Peer<'_>, sync: &FullSync) -> io::Result<Vec<u8>> {
         self.check_keys(sync, true)?;
-        if sync.verdict != Verdict::Unknown {
+        if sync.verdict != MasterCheck::Unknown {
             self.lock_target()?.was_in_sync = false;
         }
         let directly = self.loads_directly();
@@ -94,7 +94,7 @@ impl LinkAttempt<'_> {
                 return self.load_stream(wire, payload_end, sync);
             }
             let file = self.receive(wire, payload_end)?;
-            file.file().sync_all().map_err(FileFault::Write)?;
+            file.file().sync_all().map_err(SnapshotFileError::Write)?;
             self.check_file(file.path(), sync)?;
             self.load(file, sync).map(|()| Vec::new())
         })
@@ -103,7 +103,7 @@ impl LinkAttempt<'_> {
     /// Fails if the snapshot shows that the master has lost its data.
     fn check_keys(&self, sync: &FullSync, has_keys: bool) -> io::Result<()> {
         match &sync.position {
-            Some((replid, offset)) if sync.verdict == Verdict::Unknown => {
+            Some((replid, offset)) if sync.verdict == MasterCheck::Unknown => {
                 self.check_snapshot(replid, *offset, has_keys)
             }
             _ => Ok(()),
@@ -129,7 +129,7 @@ impl LinkAttempt<'_> {
         {
             target.fail(text.clone());
         }
-        fault(text)
+        sync_error(text)
     }
 
     /// Whether the snapshot is loaded directly from the socket, without a file.
@@ -153,10 +153,10 @@ impl LinkAttempt<'_> {
     fn payload_end(&self, wire: &mut Peer<'_>, destination: &str) -> io::Result<PayloadEnd> {
         let head = wire.line()?;
         if let Some(error) = head.strip_prefix('-') {
-            return Err(fault(format!("MASTER aborted replication with an error: {error}")));
+            return Err(sync_error(format!("MASTER aborted replication with an error: {error}")));
         }
         let payload =
-            head.strip_prefix('$').ok_or_else(|| fault(format!("Bad protocol from MASTER: '{head}'")))?;
+            head.strip_prefix('$').ok_or_else(|| sync_error(format!("Bad protocol from MASTER: '{head}'")))?;
         match payload.strip_prefix("EOF:") {
             Some(mark) if mark.len() == MARK_LEN => {
                 log::notice(&format!(
@@ -164,9 +164,9 @@ impl LinkAttempt<'_> {
                 ));
                 Ok(PayloadEnd::Marker(mark.as_bytes().to_vec()))
             }
-            Some(_) => Err(fault("bad end mark from MASTER")),
+            Some(_) => Err(sync_error("bad end mark from MASTER")),
             None => {
-                let len = payload.parse().map_err(|_| fault(format!("bad length from MASTER: '{head}'")))?;
+                let len = payload.parse().map_err(|_| sync_error(format!("bad length from MASTER: '{head}'")))?;
                 log::notice(&format!(
                     "MASTER <-> REPLICA sync: receiving {len} bytes from master to {destination}"
                 ));
@@ -260,7 +260,7 @@ impl LinkAttempt<'_> {
         data.forget_history(exclusive.proof());
         forget_offsets(exclusive, 0);
         let mut target = replication.target.lock();
-        (target.source, target.was_in_sync, target.consent) = (None, false, Consent::Unasked);
+        (target.source, target.was_in_sync, target.consent) = (None, false, SyncConsent::Unasked);
         replication.ever_synced.store(false, Ordering::Relaxed);
         sole
     }
@@ -397,10 +397,10 @@ fn read_staged(
         PayloadEnd::Marker(_) => u64::MAX,
     };
     let failed = |error: &str| {
-        fault(format!("Failed trying to load the MASTER synchronization DB from socket: {error}"))
+        sync_error(format!("Failed trying to load the MASTER synchronization DB from socket: {error}"))
     };
     let read =
-        attempt.replication.disk.load_staged(WithHead::new(Read::take(&mut wire.input, len), after_head));
+        attempt.replication.disk.load_staged(PrefixHookReader::new(Read::take(&mut wire.input, len), after_head));
     let (staged, loaded, mut leftover) = read.map_err(|error| attempt.unloadable(&error, " from socket"))?;
     if let PayloadEnd::Marker(mark) = payload_end {
         let mut found = leftover.drain(..leftover.len().min(mark.len())).collect::<Vec<u8>>();

@@ -20,7 +20,7 @@ const HANDOVER_POLL: Duration = Duration::from_millis(5);
 
 /// A handle to a server's Sentinel-related state.
 #[derive(Clone, Copy)]
-pub struct Watched<'a> {
+pub struct SentinelMonitoring<'a> {
     replication: &'a Arc<Replication>,
     watch: &'a Mutex<Watch>,
 }
@@ -34,8 +34,8 @@ pub(crate) fn new_watch(config: &Config, rules: Option<RestartRules>) -> Option<
 
 impl Replication {
     /// Returns this server's Sentinel-related state, or `None` in cluster and Sentinel mode.
-    pub fn watched(self: &Arc<Self>) -> Option<Watched<'_>> {
-        self.watched.as_ref().map(|watch| Watched { replication: self, watch })
+    pub fn watched(self: &Arc<Self>) -> Option<SentinelMonitoring<'_>> {
+        self.watched.as_ref().map(|watch| SentinelMonitoring { replication: self, watch })
     }
 
     /// Returns the restart rules of the Sentinels that watch this server.
@@ -66,7 +66,7 @@ impl Replication {
     }
 }
 
-impl Watched<'_> {
+impl SentinelMonitoring<'_> {
     /// Tells the state machine in which role this server starts. Requires: the dataset is loaded, and no command has used it.
     pub fn loaded(&self, _: ExclusiveProof<'_>) {
         let recorder = &self.replication.recorder;
@@ -284,7 +284,7 @@ impl Watched<'_> {
         let rules = watch.restart_rules();
         let result = f(&mut watch);
         if watch.restart_rules() != rules {
-            self.replication.recorder.ring();
+            self.replication.recorder.notify();
         }
         let now_ms = clock::steady_ms();
         let until_ms = watch.holds_until_ms();

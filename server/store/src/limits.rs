@@ -102,7 +102,7 @@ impl MemoryLimits {
 
     /// Asks the `memory` thread for a new plan.
     pub fn outdate(&self) {
-        self.outdated.ring();
+        self.outdated.notify();
     }
 
     /// Waits until a new plan is requested. Returns false on timeout.

@@ -13,7 +13,7 @@ pub struct Bell {
 
 impl Bell {
     /// Wakes the current or the next call to [`Bell::wait`].
-    pub fn ring(&self) {
+    pub fn notify(&self) {
         *self.has_rung.lock() = true;
         self.rung.notify_all();
     }

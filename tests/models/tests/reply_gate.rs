@@ -35,7 +35,7 @@ fn every_held_reply_is_released() {
         });
         for offset in 1..=2 {
             if gate.open(offset) {
-                bells.iter().for_each(|bell| bell.ring());
+                bells.iter().for_each(|bell| bell.notify());
             }
         }
         io_threads.into_iter().for_each(|thread| thread.join().unwrap());
@@ -48,7 +48,7 @@ fn a_bell_that_rings_before_the_wait_ends_it() {
     check(|| {
         let bell = Arc::new(Bell::default());
         let ringer = bell.clone();
-        let ringer = thread::spawn(move || ringer.ring());
+        let ringer = thread::spawn(move || ringer.notify());
         bell.wait(FOREVER);
         ringer.join().unwrap();
     });

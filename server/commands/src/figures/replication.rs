@@ -6,7 +6,7 @@ use config::ReplicationMode;
 use node::{InSyncReport, Server};
 use os::clock;
 use protocol::restart_wait::RestartWait;
-use replication::{LinkState, Replica as ConnectedReplica, Watched};
+use replication::{LinkState, Replica as ConnectedReplica, SentinelMonitoring};
 use std::sync::atomic::Ordering::Relaxed;
 
 figures! {
@@ -21,8 +21,8 @@ figures! {
         let commits = server.data.commits();
         let in_sync = InSyncReport::read(settings, replication, server.cluster.as_deref());
         let has_old_keys = server.cluster.is_some() && replication.may_lack_data() && !server.data.keyspace().is_empty();
-        let is_shown = |watched: &Watched<'_>| source.reader == Reader::Sentinel || watched.is_watched();
-        let watch_state = |watched: Watched<'_>| match source.reader == Reader::Sentinel {
+        let is_shown = |watched: &SentinelMonitoring<'_>| source.reader == Reader::Sentinel || watched.is_watched();
+        let watch_state = |watched: SentinelMonitoring<'_>| match source.reader == Reader::Sentinel {
             true => watched.state(&server.acl).for_sentinel(None).to_string(),
             false => watched.state(&server.acl).to_string(),
         };

@@ -234,7 +234,7 @@ impl Aof {
         self.unlogged_in_base.store(base.unlogged_writes, Ordering::Relaxed);
         core.replaces_failed = false;
         self.mark.advance(&core.writer);
-        self.write_bell.ring();
+        self.write_bell.notify();
         self.waits_for_base.store(false, Ordering::Relaxed);
         // WAITAOF waits for the first base.
         self.mailboxes.post_all(|| Mail::LogMoved);
@@ -339,7 +339,7 @@ impl Aof {
         }
         // The `aof` thread slept while the AOF was off. That time must not count as a stall.
         self.note_progress();
-        self.write_bell.ring();
+        self.write_bell.notify();
         self.cancel_single_rewrite();
         // If another snapshot is running, the rewrite opens the files when it starts.
         if !self.is_open() && !self.must_wait() {

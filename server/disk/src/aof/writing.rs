@@ -144,7 +144,7 @@ impl Aof {
         let mut present = self.core.lock();
         self.release_replies(&self.config.settings_shared(), Some(&core));
         *present = Some(core);
-        self.write_bell.ring();
+        self.write_bell.notify();
         Ok(())
     }
 
@@ -201,7 +201,7 @@ impl Aof {
                 }
             }
         }
-        self.write_bell.ring();
+        self.write_bell.notify();
     }
 
     /// With `appendfsync always`, blocks an idle IO thread until the log is synced up to `offset`, for at most
@@ -222,7 +222,7 @@ impl Aof {
             if !self.saves.aof_write_ok.load(Ordering::Relaxed) {
                 return Err(io::Error::other(WRITE_FAILED));
             }
-            self.write_bell.ring();
+            self.write_bell.notify();
             std::thread::sleep(Duration::from_micros(200));
         }
         if must_sync { self.sync_beside(false) } else { Ok(()) }
@@ -257,7 +257,7 @@ impl Aof {
             core.synced(self, core.written_offset);
         }
         if core.is_sync_due(self, &settings, now) {
-            self.sync_bell.ring();
+            self.sync_bell.notify();
         }
         // Success alone does not prove recovery: after a failed sync, a step with nothing to write also succeeds.
         let works = result.is_ok() && !core.writer.is_poisoned() && !core.replaces_failed;
@@ -596,6 +596,6 @@ impl Aof {
             log::warning(&format!("{SYNC_FAILED}: {}", strerror(&error)));
         }
         // Data that was written with the old setting may need a sync with the new one.
-        self.write_bell.ring();
+        self.write_bell.notify();
     }
 }
