@@ -114,7 +114,7 @@ pub struct Replication {
     backlog_used_ms: AtomicI64,
     /// When [`Replication::awaits_balancer`] stops being true, by [`clock::steady_ms`].
     balancer_due_ms: AtomicI64,
-    watched: Option<Mutex<sentinel::Watch>>,
+    watched: Option<Mutex<sentinel::SentinelWatch>>,
     /// When writes began waiting for the Sentinels' confirmation, by [`clock::steady_ms`].
     held_since_ms: AtomicI64,
     /// The `roll-call` thread is running.

@@ -1,4 +1,4 @@
-//! The server's side of Sentinel monitoring: drives the [`Watch`] state machine, and applies its decisions.
+//! The server's side of Sentinel monitoring: drives the [`SentinelWatch`] state machine, and applies its decisions.
 
 use crate::{LinkState, Replication};
 use acl::Acl;
@@ -7,7 +7,7 @@ use os::{clock, log};
 use parking_lot::Mutex;
 use protocol::link::LinkEnd;
 use protocol::restart_wait::RestartWait;
-use sentinel::{Address, Hello, Notice, RestartRules, StartRole, Watch, WatchState};
+use sentinel::{Address, Hello, Notice, RestartRules, StartRole, SentinelWatch, WatchState};
 use session::{ClientMode, Conn, HoldOwner, Session, SessionFlags};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -22,14 +22,14 @@ const HANDOVER_POLL: Duration = Duration::from_millis(5);
 #[derive(Clone, Copy)]
 pub struct SentinelMonitoring<'a> {
     replication: &'a Arc<Replication>,
-    watch: &'a Mutex<Watch>,
+    watch: &'a Mutex<SentinelWatch>,
 }
 
 /// Creates the state machine with the restart rules that the previous process saved. Returns `None` in cluster and
 /// Sentinel mode.
-pub(crate) fn new_watch(config: &Config, rules: Option<RestartRules>) -> Option<Watch> {
+pub(crate) fn new_watch(config: &Config, rules: Option<RestartRules>) -> Option<SentinelWatch> {
     let is_plain = !config.settings_shared().cluster_enabled && !config.is_sentinel;
-    is_plain.then(|| Watch::new(rules))
+    is_plain.then(|| SentinelWatch::new(rules))
 }
 
 impl Replication {
@@ -92,7 +92,7 @@ impl SentinelMonitoring<'_> {
 
     /// Handles REPLICAOF NO ONE, which confirms this server as a master regardless of the Sentinels.
     pub fn role_was_set(&self) {
-        self.change(Watch::role_was_set);
+        self.change(SentinelWatch::role_was_set);
     }
 
     /// Whether Sentinels can let a replica take over from this server.
@@ -201,7 +201,7 @@ impl SentinelMonitoring<'_> {
         self.watch.lock().restart_wait(clock::steady_ms())
     }
 
-    /// See [`Watch::may_be_replaced`].
+    /// See [`SentinelWatch::may_be_replaced`].
     pub fn may_be_replaced(&self) -> bool {
         self.watch.lock().may_be_replaced(clock::steady_ms())
     }
@@ -279,7 +279,7 @@ impl SentinelMonitoring<'_> {
     }
 
     /// Calls the state machine, then pauses or resumes writes accordingly.
-    fn change<R>(&self, f: impl FnOnce(&mut Watch) -> R) -> R {
+    fn change<R>(&self, f: impl FnOnce(&mut SentinelWatch) -> R) -> R {
         let mut watch = self.watch.lock();
         let rules = watch.restart_rules();
         let result = f(&mut watch);

@@ -11,12 +11,12 @@ use std::net::IpAddr;
 #[derive(Clone, Default, Debug)]
 pub struct Hosts {
     /// The last successful lookup of each name. An entry is kept if later lookups fail.
-    names: HashMap<String, Resolved>,
+    names: HashMap<String, ResolvedName>,
     shows_names: bool,
 }
 
 #[derive(Clone, Debug)]
-struct Resolved {
+struct ResolvedName {
     /// Never empty. Connections go to the first one.
     ips: Vec<IpAddr>,
     /// The first IP address, as text.
@@ -41,7 +41,7 @@ impl Hosts {
             None => {}
         }
         if let Some(shown) = ips.first().map(IpAddr::to_string) {
-            self.names.insert(name.to_owned(), Resolved { ips, shown });
+            self.names.insert(name.to_owned(), ResolvedName { ips, shown });
         }
     }
 

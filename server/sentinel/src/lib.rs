@@ -4,7 +4,7 @@
 //!   caller to execute.
 //! * [`Conf`] is the persistent state in sentinel.conf.
 //! * [`Info`] and [`Hello`] are the parsed INFO replies and hello messages from which a Sentinel discovers instances.
-//! * [`Watch`] is the state machine of a monitored server, which receives [`Notice`]s and replies with its
+//! * [`SentinelWatch`] is the state machine of a monitored server, which receives [`Notice`]s and replies with its
 //!   [`WatchState`].
 //! * [`ScriptQueue`] schedules notification and reconfiguration scripts.
 //! * `sim`, behind the feature of the same name, is a deterministic, single-threaded simulator of Sentinels and
@@ -34,8 +34,8 @@ pub use hello::Hello;
 pub use hosts::Hosts;
 pub use info::{Info, Role};
 pub use machine::*;
-pub use notice::{Notice, RoleState, Verdict, WatchState};
+pub use notice::{Notice, RoleState, RoleVerdict, WatchState};
 pub use scripts::{PendingScript, ScriptAction, ScriptExit, ScriptId, ScriptQueue};
 pub use settings::{Conf, Epoch, GlobalOptions, MasterConf, MasterOptions, SentinelId};
 pub use timing::Timing;
-pub use watch::{PLANNED_START_MS, RestartRules, StartRole, Watch};
+pub use watch::{PLANNED_START_MS, RestartRules, StartRole, SentinelWatch};

@@ -13,7 +13,7 @@ use std::str::FromStr;
 
 /// The role that a Sentinel assigns to a server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Verdict {
+pub enum RoleVerdict {
     /// The server is the master, and this Sentinel takes no part in an election that could replace it.
     Master,
     /// The server is the master, but may be about to be replaced.
@@ -22,14 +22,14 @@ pub enum Verdict {
     Replica,
 }
 
-const VERDICTS: [(Verdict, &str); 3] =
-    [(Verdict::Master, "master"), (Verdict::Wait, "wait"), (Verdict::Replica, "replica")];
+const VERDICTS: [(RoleVerdict, &str); 3] =
+    [(RoleVerdict::Master, "master"), (RoleVerdict::Wait, "wait"), (RoleVerdict::Replica, "replica")];
 
 /// A Sentinel's message to a server that it monitors.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Notice {
     pub sentinel: SentinelId,
-    pub verdict: Verdict,
+    pub verdict: RoleVerdict,
     /// The total number of Sentinels that monitor this master.
     pub sentinels: usize,
     /// The number of votes that a failover needs.
@@ -235,7 +235,7 @@ mod tests {
     fn texts_and_back() {
         let text = "balas-notice sentinel=5e1f,verdict=wait,sentinels=3,votes=2,hold=1,guard=0";
         let notice = Notice::parse(&format!("{text},later=1")).expect("a notice");
-        assert_eq!((notice.verdict, notice.votes_needed, notice.wants_data_kept), (Verdict::Wait, 2, false));
+        assert_eq!((notice.verdict, notice.votes_needed, notice.wants_data_kept), (RoleVerdict::Wait, 2, false));
         assert_eq!((notice.replicas, notice.down_after_ms, notice.link), (0, 0, None));
         let text = format!("{text},replicas=2,down_after_ms=5000,link=77");
         assert_eq!(Notice::parse(&text).expect("a notice").to_string(), text);

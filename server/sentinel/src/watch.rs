@@ -15,7 +15,7 @@
 //! Every wait has a time limit, so a server whose Sentinels are gone works like one that never had any.
 
 use crate::address::Address;
-use crate::notice::{Fields, Notice, RoleState, Verdict, WatchState};
+use crate::notice::{Fields, Notice, RoleState, RoleVerdict, WatchState};
 use crate::settings::SentinelId;
 use protocol::link::{Endpoints, LinkEnd, grace_period_ms, is_evidence};
 use protocol::restart_wait::RestartWait;
@@ -92,13 +92,13 @@ pub enum StartRole {
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Phase {
     Loading,
-    Unconfirmed(Hold),
+    Unconfirmed(WriteHold),
     Settled,
 }
 
 /// The state of a master that holds writes, because a fast failover may have replaced it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Hold {
+struct WriteHold {
     since_ms: i64,
     /// The deadline for hearing from the Sentinels.
     sentinels_until_ms: i64,
@@ -120,12 +120,12 @@ struct Hold {
     is_unbroken: bool,
 }
 
-impl Hold {
+impl WriteHold {
     /// Starts a hold. Writes are held only if `rules` requires confirmations.
-    fn new(now_ms: i64, rules: Option<RestartRules>, is_unbroken: bool) -> Hold {
+    fn new(now_ms: i64, rules: Option<RestartRules>, is_unbroken: bool) -> WriteHold {
         let rules = rules.filter(|rules| rules.confirmations > 0);
         let with_replicas = rules.filter(|rules| rules.replicas > 0);
-        Hold {
+        WriteHold {
             since_ms: now_ms,
             sentinels_until_ms: rules.map_or(0, |_| now_ms + HOLD_MS),
             replicas_until_ms: with_replicas.map_or(0, |rules| now_ms + rules.down_after_ms + FAILOVER_MS),
@@ -171,7 +171,7 @@ impl Hold {
 
 /// The last notice of a Sentinel.
 #[derive(Debug)]
-struct Heard {
+struct ReceivedNotice {
     notice: Notice,
     at_ms: i64,
     /// The notice's connection has closed in a way that the Sentinel may interpret as this process exiting.
@@ -180,10 +180,10 @@ struct Heard {
 
 /// A monitored server's state machine, which tracks its Sentinels and their confirmations. All times are monotonic.
 #[derive(Debug)]
-pub struct Watch {
+pub struct SentinelWatch {
     phase: Phase,
     is_leaving: bool,
-    notices: BTreeMap<SentinelId, Heard>,
+    notices: BTreeMap<SentinelId, ReceivedNotice>,
     /// The Sentinels that have named this server as the master since its role was set.
     named_by: BTreeSet<SentinelId>,
     /// The open connections of Sentinels, as [`Endpoints::bits`].
@@ -204,10 +204,10 @@ pub struct Watch {
     served_ms: Option<i64>,
 }
 
-impl Watch {
+impl SentinelWatch {
     /// Starts with the restart rules that the previous process has saved.
-    pub fn new(rules: Option<RestartRules>) -> Watch {
-        Watch {
+    pub fn new(rules: Option<RestartRules>) -> SentinelWatch {
+        SentinelWatch {
             phase: Phase::Loading,
             is_leaving: false,
             notices: BTreeMap::new(),
@@ -228,7 +228,7 @@ impl Watch {
         debug_assert_eq!(self.phase, Phase::Loading);
         self.rules_ms = now_ms;
         self.phase = match role {
-            StartRole::Master { candidates } => Phase::Unconfirmed(Hold {
+            StartRole::Master { candidates } => Phase::Unconfirmed(WriteHold {
                 start_until_ms: if candidates.as_ref().is_none_or(|list| !list.is_empty())
                     && self.rules.is_some()
                 {
@@ -237,7 +237,7 @@ impl Watch {
                     0
                 },
                 candidates,
-                ..Hold::new(now_ms, self.rules, true)
+                ..WriteHold::new(now_ms, self.rules, true)
             }),
             StartRole::Replica => Phase::Settled,
         };
@@ -258,7 +258,7 @@ impl Watch {
 
     /// Returns whether a Sentinel names another master.
     pub fn has_successor(&self) -> bool {
-        self.notices().any(|notice| notice.verdict == Verdict::Replica)
+        self.notices().any(|notice| notice.verdict == RoleVerdict::Replica)
     }
 
     /// Records a Sentinel's new connection. `link` is this server's view of its endpoints.
@@ -267,7 +267,7 @@ impl Watch {
     }
 
     /// Records a server in this group that is running but not replicating from this one. Sentinels discover it through
-    /// [`Watch::waiting`]. Returns whether it was newly added.
+    /// [`SentinelWatch::waiting`]. Returns whether it was newly added.
     pub fn server_waits(&mut self, now_ms: i64, address: Address) -> bool {
         self.waiting.retain(|_, at_ms| now_ms - *at_ms < HOLD_MS);
         self.waiting.len() < NOTICES_MAX && self.waiting.insert(address, now_ms).is_none()
@@ -312,16 +312,16 @@ impl Watch {
         let is_replaceable = self.rules.is_some_and(|rules| rules.confirmations > 0 && rules.replicas > 0);
         if self.has_new_evidence && is_replaceable && self.supporters(now_ms) < self.confirmations() {
             let is_unbroken = matches!(&self.phase, Phase::Unconfirmed(hold) if hold.has_held_all(now_ms));
-            self.phase = Phase::Unconfirmed(Hold::new(now_ms, self.rules, is_unbroken));
+            self.phase = Phase::Unconfirmed(WriteHold::new(now_ms, self.rules, is_unbroken));
             self.has_new_evidence = false;
         }
     }
 
     /// Returns the number of Sentinels that consider this server the master.
     fn supporters(&self, now_ms: i64) -> usize {
-        let supports = |heard: &&Heard| {
+        let supports = |heard: &&ReceivedNotice| {
             let valid_ms = heard.notice.down_after_ms.clamp(NOTICE_PERIOD_MS, NOTICE_MS);
-            heard.notice.verdict == Verdict::Master && !heard.has_evidence && now_ms - heard.at_ms <= valid_ms
+            heard.notice.verdict == RoleVerdict::Master && !heard.has_evidence && now_ms - heard.at_ms <= valid_ms
         };
         self.notices.values().filter(supports).count()
     }
@@ -358,10 +358,10 @@ impl Watch {
         let verdict = notice.verdict;
         let link = notice.link;
         let awaits_loading = notice.awaits_loading;
-        if verdict != Verdict::Replica && self.named_by.len() < NOTICES_MAX {
+        if verdict != RoleVerdict::Replica && self.named_by.len() < NOTICES_MAX {
             self.named_by.insert(notice.sentinel.clone());
         }
-        self.notices.insert(notice.sentinel.clone(), Heard { notice, at_ms: now_ms, has_evidence: false });
+        self.notices.insert(notice.sentinel.clone(), ReceivedNotice { notice, at_ms: now_ms, has_evidence: false });
         self.derive_rules(now_ms);
         self.lost_data_since_ms.take_if(|_| awaits_loading);
         // A Sentinel that has lost its sentinel.conf does not know of the others yet.
@@ -369,7 +369,7 @@ impl Watch {
         if is_confirmed {
             self.phase = Phase::Settled;
         } else if let Phase::Unconfirmed(hold) = &mut self.phase
-            && verdict != Verdict::Master
+            && verdict != RoleVerdict::Master
         {
             if awaits_loading {
                 hold.renewed_ms = now_ms;
@@ -422,8 +422,8 @@ impl Watch {
         if self.has_been_silent(now_ms) && self.phase != Phase::Loading {
             self.notices.clear();
             self.rules_ms = now_ms;
-            let hold = Hold::new(now_ms, self.rules, false);
-            self.phase = Phase::Unconfirmed(Hold { hears_from_ms: now_ms + STALE_NOTICES_MS, ..hold });
+            let hold = WriteHold::new(now_ms, self.rules, false);
+            self.phase = Phase::Unconfirmed(WriteHold { hears_from_ms: now_ms + STALE_NOTICES_MS, ..hold });
         }
         if is_serving {
             self.served_ms = Some(now_ms);
@@ -437,7 +437,7 @@ impl Watch {
     }
 
     /// Returns whether this master may have been replaced. The result is valid immediately after the process resumes,
-    /// even before [`Watch::note_service`] starts the hold. Unreachable Sentinels alone do not count.
+    /// even before [`SentinelWatch::note_service`] starts the hold. Unreachable Sentinels alone do not count.
     pub fn may_be_replaced(&self, now_ms: i64) -> bool {
         self.phase == Phase::Loading
             || now_ms < self.holds_until_ms()
@@ -495,7 +495,7 @@ impl Watch {
         // If the role is settled, ignore Sentinels that have never named this server as master. They may not know of
         // its promotion yet.
         let names_successor = |notice: &&Notice| {
-            notice.verdict == Verdict::Replica
+            notice.verdict == RoleVerdict::Replica
                 && (self.phase != Phase::Settled || self.named_by.contains(&notice.sentinel))
         };
         let is_replaced = self.notices().filter(names_successor).count()

@@ -17,7 +17,7 @@ const FIRST_INFO_MS: i64 = 500;
 
 /// Why this Sentinel is waiting for a server that may have newer data than the master.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Awaited {
+pub(super) enum WaitReason {
     FirstInfo,
     Comparing,
     Absent,
@@ -44,12 +44,12 @@ impl Server {
 
 impl Master {
     /// While the master's role is unconfirmed, returns the longest-lasting reason to wait for another server.
-    pub(super) fn awaited_copy(&self, cx: &Cx<'_>) -> Option<Awaited> {
+    pub(super) fn awaited_copy(&self, cx: &Cx<'_>) -> Option<WaitReason> {
         let state = self.server.info.watch_state.filter(|state| state.role != RoleState::Settled)?;
         // If sentinel.conf was regenerated, only a replica's INFO reveals whether it used to be a master.
         let remembers = self.has_saved_state || self.config_epoch > 0;
         let known = self.replicas.values().filter(|replica| remembers || replica.server.info_ms.is_some());
-        let unknown = (known.count() < state.awaited_replicas).then_some(Awaited::Absent);
+        let unknown = (known.count() < state.awaited_replicas).then_some(WaitReason::Absent);
         let is_linked =
             |address| self.server.info.replicas.iter().any(|linked| cx.hosts.are_same(linked, address));
         let others = self.replicas.iter().filter(|(address, replica)| {
@@ -58,7 +58,7 @@ impl Master {
         others.filter_map(|(_, replica)| self.awaited(cx, &state, replica)).chain(unknown).max()
     }
 
-    fn awaited(&self, cx: &Cx<'_>, master: &WatchState, replica: &Replica) -> Option<Awaited> {
+    fn awaited(&self, cx: &Cx<'_>, master: &WatchState, replica: &Replica) -> Option<WaitReason> {
         let server = &replica.server;
         let now_ms = cx.steady_ms;
         let unchanged_ms =
@@ -67,7 +67,7 @@ impl Master {
             && server.info_ms < self.server.new_run_ms
             && unchanged_ms < FIRST_INFO_MS
         {
-            return Some(Awaited::FirstInfo);
+            return Some(WaitReason::FirstInfo);
         }
         let may_be_newer = master.may_lack_data || self.has_forgotten_failover(cx);
         if !server.is_current() {
@@ -75,18 +75,18 @@ impl Master {
             let may_have_more = may_be_newer && !master.is_stopped_cache || server.info.master_lost_data;
             let may_return =
                 !server.down.is_down || master.awaited_replicas > 0 && self.has_forgotten_failover(cx);
-            return (may_have_more && may_return).then_some(Awaited::Absent);
+            return (may_have_more && may_return).then_some(WaitReason::Absent);
         }
         if server.info.is_loading {
-            return may_be_newer.then_some(Awaited::Loading);
+            return may_be_newer.then_some(WaitReason::Loading);
         }
         if server.info.master_lost_data {
             // A server that has just returned counts as down until the next tick.
-            return server.down.is_down.then_some(Awaited::Comparing);
+            return server.down.is_down.then_some(WaitReason::Comparing);
         }
         let will_compare = may_be_newer && server.was_master()
             || master.is_holding && self.may_be_ahead(replica) && unchanged_ms < COMPARISON_MS;
-        (will_compare && server.info.watch_state.is_some()).then_some(Awaited::Comparing)
+        (will_compare && server.info.watch_state.is_some()).then_some(WaitReason::Comparing)
     }
 
     /// Returns whether this Sentinel knows of no failover, although another server has been a master.

@@ -5,18 +5,18 @@
 //!
 //! * the Pub/Sub connection to the master closed in a way that is [evidence of an exit](protocol::link);
 //! * after startup, or after seeing the same close, the master holds writes until Sentinels confirm its role
-//!   ([`Watch`](crate::Watch));
+//!   ([`SentinelWatch`](crate::SentinelWatch));
 //! * the replica to be promoted was in sync until the exit;
 //! * each Sentinel that votes for the leader has observed this itself, and then confirms no master for
 //!   [`VOTE_BINDS_MS`].
 
 use super::Shared;
-use super::copies::Awaited;
+use super::copies::WaitReason;
 use super::event::{Action, Cx, LogLevel};
 use super::instance::{Master, Replica};
 use crate::address::Address;
 use crate::info::Role;
-use crate::notice::Verdict;
+use crate::notice::RoleVerdict;
 use crate::watch::FOLLOWS_MS;
 use protocol::link::{Endpoints, grace_period_ms};
 
@@ -36,7 +36,7 @@ const LATER_MS: i64 = FOLLOWS_MS / 2;
 
 /// The reason for a fast failover.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Reason {
+pub(super) enum FastFailoverReason {
     Crashed,
     LostData,
     RestartedAsReplica,
@@ -44,7 +44,7 @@ pub(super) enum Reason {
 
 /// The last known replication position of the master, from when it could still accept writes.
 #[derive(Debug)]
-pub(super) struct Run {
+pub(super) struct MasterPosition {
     replid: String,
     offset: u64,
     heard_ms: i64,
@@ -60,7 +60,7 @@ impl Master {
         }
         let Some(replid) = info.replid.clone() else { return };
         self.histories.add(&replid);
-        self.run = Some(Run {
+        self.run = Some(MasterPosition {
             replid,
             offset: info.watch_state.map_or(info.offset, |state| state.offset),
             heard_ms: cx.steady_ms,
@@ -92,7 +92,7 @@ impl Master {
     /// Decides whether the master must be replaced early.
     pub(super) fn check_early_reason(&mut self, cx: &mut Cx<'_>, shared: &Shared) {
         let reason = self.early_successor(cx).filter(|_| self.can_elect(shared)).map(|(reason, _)| reason);
-        if reason == Some(Reason::LostData) && self.early_reason != reason {
+        if reason == Some(FastFailoverReason::LostData) && self.early_reason != reason {
             let text = format!(
                 "The master {} has lost data, so a replica that has it takes over",
                 self.profile.name
@@ -103,15 +103,15 @@ impl Master {
     }
 
     /// Returns why the master must be replaced early, and the server that takes over.
-    pub(super) fn early_successor(&self, cx: &Cx<'_>) -> Option<(Reason, &Address)> {
+    pub(super) fn early_successor(&self, cx: &Cx<'_>) -> Option<(FastFailoverReason, &Address)> {
         if let Some(address) = self.newer_copy(cx) {
-            return Some((Reason::LostData, address));
+            return Some((FastFailoverReason::LostData, address));
         }
         if !self.profile.options.crash_detection {
             return None;
         }
         if let Some(address) = self.newest_after_wrong_role(cx) {
-            return Some((Reason::RestartedAsReplica, address));
+            return Some((FastFailoverReason::RestartedAsReplica, address));
         }
         let run = self.run.as_ref()?;
         let lost_ms = self.server.link.ended_ms().filter(|at_ms| cx.steady_ms - at_ms >= RESTART_MS)?;
@@ -119,11 +119,11 @@ impl Master {
         // The configured replica priorities take precedence over a fast failover.
         let preferred = self.best_replica(cx, |replica| self.has_synchronized(cx, replica))?;
         (self.replicas[address].priority <= self.replicas[preferred].priority)
-            .then_some((Reason::Crashed, address))
+            .then_some((FastFailoverReason::Crashed, address))
     }
 
     /// Returns whether a replica appears to have every write that the master made before it exited at `lost_ms`.
-    fn was_in_sync(&self, cx: &Cx<'_>, run: &Run, lost_ms: i64, replica: &Replica) -> bool {
+    fn was_in_sync(&self, cx: &Cx<'_>, run: &MasterPosition, lost_ms: i64, replica: &Replica) -> bool {
         let Some(info_ms) = replica.server.info_ms else { return false };
         let info = &replica.server.info;
         let ended_ms = info.watch_state.and_then(|state| state.stream_ended_ms).map(|ms| info_ms - ms);
@@ -150,19 +150,19 @@ impl Master {
 
     /// Returns the role to report to the master, or `None` while this Sentinel is waiting for another server's first
     /// INFO.
-    pub(super) fn verdict(&self, cx: &Cx<'_>) -> Option<Verdict> {
+    pub(super) fn verdict(&self, cx: &Cx<'_>) -> Option<RoleVerdict> {
         if self.current_address() != &self.profile.address {
-            return Some(Verdict::Replica);
+            return Some(RoleVerdict::Replica);
         }
         let is_bound = self.voted_ms.is_some_and(|at_ms| self.may_have_successor(cx.steady_ms, at_ms));
         let is_unfit = self.is_refused(cx) || self.early_reason.is_some();
         if is_bound || is_unfit || self.failover.is_some() {
-            return Some(Verdict::Wait);
+            return Some(RoleVerdict::Wait);
         }
         match self.awaited_copy(cx) {
-            None => Some(Verdict::Master),
-            Some(Awaited::FirstInfo) => None,
-            Some(Awaited::Comparing | Awaited::Absent | Awaited::Loading) => Some(Verdict::Wait),
+            None => Some(RoleVerdict::Master),
+            Some(WaitReason::FirstInfo) => None,
+            Some(WaitReason::Comparing | WaitReason::Absent | WaitReason::Loading) => Some(RoleVerdict::Wait),
         }
     }
 }

@@ -6,9 +6,9 @@
 use super::early::VOTE_BINDS_MS;
 use super::event::{Cx, LogLevel};
 use super::failover::{Failover, FailoverKind, Stage};
-use super::instance::{Master, Replica, Vote, Watcher};
-use super::link::Expected;
-use super::profile::{Profile, Subject};
+use super::instance::{Master, Replica, Vote, PeerOpinion};
+use super::link::ExpectedReply;
+use super::profile::{MasterProfile, EventSubject};
 use super::{Peer, Shared};
 use crate::settings::{Epoch, SentinelId};
 use std::collections::BTreeMap;
@@ -31,10 +31,10 @@ impl Master {
         if is_down && !self.objectively_down.is_down {
             self.objectively_down.mark(cx.steady_ms);
             let details = format!("#quorum {agree}/{quorum}");
-            self.profile.emit(cx, LogLevel::Warning, "+odown", Subject::Master, &details);
+            self.profile.emit(cx, LogLevel::Warning, "+odown", EventSubject::Master, &details);
         } else if !is_down && self.objectively_down.is_down {
             self.objectively_down.is_down = false;
-            self.profile.warn(cx, "-odown", Subject::Master);
+            self.profile.warn(cx, "-odown", EventSubject::Master);
         }
     }
 
@@ -61,7 +61,7 @@ impl Master {
             }
             let host = cx.hosts.shown(&self.profile.address.host);
             let command = ["SENTINEL", "is-master-down-by-addr", host, &port, &epoch, candidate];
-            if link.send(cx, Expected::Opinion(self.profile.name.clone()), &command) {
+            if link.send(cx, ExpectedReply::Opinion(self.profile.name.clone()), &command) {
                 watcher.asked_ms = Some(cx.steady_ms);
             }
         }
@@ -76,7 +76,7 @@ impl Master {
         self.vote = Vote { epoch, leader: Some(candidate.to_owned()) };
         shared.save = true;
         let details = format!("{candidate} {epoch}");
-        self.profile.emit(cx, LogLevel::Warning, "+vote-for-leader", Subject::Unnamed, &details);
+        self.profile.emit(cx, LogLevel::Warning, "+vote-for-leader", EventSubject::Unnamed, &details);
         self.voted_ms = Some(cx.steady_ms);
         if candidate == shared.my_id {
             return;
@@ -150,7 +150,7 @@ impl Master {
                 _ => missing += 1,
             }
         }
-        let cannot_vote = |(id, watcher): &(&SentinelId, &Watcher)| {
+        let cannot_vote = |(id, watcher): &(&SentinelId, &PeerOpinion)| {
             let is_connected = shared.peers.get(*id).is_some_and(|peer| peer.link.is_connected());
             watcher.vote.epoch != epoch && !is_connected
         };
@@ -161,7 +161,7 @@ impl Master {
     /// Returns the pause after an election without a winner. The candidate with the smallest ID goes first, because a random
     /// order splits the votes again if saving a vote is slow.
     pub(super) fn retry_delay_ms(&self, cx: &mut Cx<'_>, shared: &Shared, epoch: Epoch) -> i64 {
-        let goes_first = |(id, watcher): (&SentinelId, &Watcher)| {
+        let goes_first = |(id, watcher): (&SentinelId, &PeerOpinion)| {
             *id < shared.my_id && watcher.vote.epoch == epoch && watcher.vote.leader.as_ref() == Some(id)
         };
         let waits = self.sentinels.iter().any(goes_first) || !self.can_elect(shared);
@@ -173,7 +173,7 @@ impl Master {
         let awaits_start =
             self.objectively_down.is_down && self.is_overdue && self.awaits_start_of_master(cx);
         if !std::mem::replace(&mut self.awaits_start, awaits_start) && awaits_start {
-            let Profile { name, address, .. } = &self.profile;
+            let MasterProfile { name, address, .. } = &self.profile;
             let text = format!(
                 "Start {address}, the master of {name}: it may have writes that no other server has. A replica \
                  replaces it after a minute, or immediately with SENTINEL FAILOVER {name}"
@@ -243,7 +243,7 @@ impl Master {
         let epoch = shared.current_epoch.saturating_add(1);
         shared.adopt_epoch(cx, &self.profile, epoch);
         self.failover = Some(Failover::new(cx.steady_ms, epoch, kind));
-        self.profile.warn(cx, "+try-failover", Subject::Master);
+        self.profile.warn(cx, "+try-failover", EventSubject::Master);
         self.lacks_replica = false;
         if kind == FailoverKind::Coordinated {
             // Refresh the replicas' status, so that the master is not left waiting for one that has just stopped

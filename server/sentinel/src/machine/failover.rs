@@ -17,8 +17,8 @@ use super::early;
 use super::election::MAX_RETRY_DELAY_MS;
 use super::event::{Action, Cx, LogLevel};
 use super::instance::{Master, Reconfiguration, Replica, Server};
-use super::link::Expected;
-use super::profile::{Profile, Subject};
+use super::link::ExpectedReply;
+use super::profile::{MasterProfile, EventSubject};
 use crate::address::Address;
 use crate::info::Role;
 use crate::settings::Epoch;
@@ -132,7 +132,7 @@ impl Master {
     }
 
     fn abort_failover(&mut self, cx: &mut Cx<'_>, channel: &'static str) {
-        self.profile.warn(cx, channel, Subject::Master);
+        self.profile.warn(cx, channel, EventSubject::Master);
         if self.is_coordinated() && channel != "-failover-abort-not-elected" {
             // The master is still serving. If it fails later, that failover must not wait for twice the
             // `failover-timeout`.
@@ -192,10 +192,10 @@ impl Master {
             }
             return;
         }
-        self.profile.warn(cx, "+elected-leader", Subject::Master);
+        self.profile.warn(cx, "+elected-leader", EventSubject::Master);
         shared.crash_if(cx, |simulated| simulated.after_election);
         self.enter(cx, Stage::SelectReplica);
-        self.profile.warn(cx, "+failover-state-select-slave", Subject::Master);
+        self.profile.warn(cx, "+failover-state-select-slave", EventSubject::Master);
     }
 
     fn select_replica(&mut self, cx: &mut Cx<'_>) {
@@ -225,8 +225,8 @@ impl Master {
             self.restore_master(cx);
             return self.abort_failover(cx, "-failover-abort-no-good-slave");
         }
-        self.profile.warn(cx, "+selected-slave", Subject::Replica(&address));
-        self.profile.notice(cx, "+failover-state-send-slaveof-noone", Subject::Replica(&address));
+        self.profile.warn(cx, "+selected-slave", EventSubject::Replica(&address));
+        self.profile.notice(cx, "+failover-state-send-slaveof-noone", EventSubject::Replica(&address));
         self.enter(cx, Stage::SendReplicaofNoOne(address));
     }
 
@@ -311,7 +311,7 @@ impl Master {
             return self.abort_after_timeout(cx);
         }
         replica.server.request_info(cx, self.profile.options.command("INFO"));
-        self.profile.notice(cx, "+failover-state-wait-promotion", Subject::Replica(&address));
+        self.profile.notice(cx, "+failover-state-wait-promotion", EventSubject::Replica(&address));
         self.enter(cx, Stage::WaitPromotion(address));
     }
 
@@ -322,7 +322,7 @@ impl Master {
     /// Handles the master's refusal to hand over its role.
     pub(super) fn failover_refused(&mut self, cx: &mut Cx<'_>) {
         let unpause = [self.profile.options.command("CLIENT"), "UNPAUSE"];
-        self.server.link.send(cx, Expected::Logged("CLIENT UNPAUSE"), &unpause);
+        self.server.link.send(cx, ExpectedReply::Logged("CLIENT UNPAUSE"), &unpause);
         // An earlier leader's command may have promoted the replica already.
         if self.is_coordinated() && self.failover.as_ref().and_then(Failover::new_master).is_none() {
             self.abort_failover(cx, "-failover-abort-master-timeout");
@@ -350,7 +350,7 @@ impl Master {
         if self.is_coordinated() && matches!(failover.stage, Stage::WaitPromotion(_)) {
             // A replica can stall after acknowledging all writes. Without ABORT, the master would hold writes until the
             // replica responds.
-            self.server.link.send(cx, Expected::Abort, &[options.command("FAILOVER"), "ABORT"]);
+            self.server.link.send(cx, ExpectedReply::Abort, &[options.command("FAILOVER"), "ABORT"]);
             self.server.request_info(cx, options.command("INFO"));
         }
         self.abort_failover(cx, "-failover-abort-slave-timeout");
@@ -362,9 +362,9 @@ impl Master {
         self.config_epoch = failover.epoch;
         shared.save = true;
         self.enter(cx, Stage::ReconfigureReplicas(address.clone()));
-        self.profile.warn(cx, "+promoted-slave", Subject::Replica(address));
+        self.profile.warn(cx, "+promoted-slave", EventSubject::Replica(address));
         shared.crash_if(cx, |simulated| simulated.after_promotion);
-        self.profile.warn(cx, "+failover-state-reconf-slaves", Subject::Master);
+        self.profile.warn(cx, "+failover-state-reconf-slaves", EventSubject::Master);
         // The old master is about to refuse writes, so notify clients now, before reconfiguring the other replicas.
         self.profile.announce_switch(cx, &self.profile.address, address);
         if self.is_coordinated() {
@@ -390,7 +390,7 @@ impl Master {
         };
         let mut busy = self.replicas.values().filter(|replica| is_busy(replica)).count() as i64;
         for (address, replica) in self.replicas.iter_mut().filter(|(address, _)| *address != new) {
-            let subject = Subject::Replica(address);
+            let subject = EventSubject::Replica(address);
             match replica.reconfiguration {
                 Reconfiguration::Sent { at_ms } if now_ms - at_ms > cx.timing.reconfiguration_ms => {
                     self.profile.notice(cx, "-slave-reconf-sent-timeout", subject);
@@ -431,9 +431,9 @@ impl Master {
             return;
         }
         if timed_out {
-            self.profile.warn(cx, "+failover-end-for-timeout", Subject::Master);
+            self.profile.warn(cx, "+failover-end-for-timeout", EventSubject::Master);
         }
-        self.profile.warn(cx, "+failover-end", Subject::Master);
+        self.profile.warn(cx, "+failover-end", EventSubject::Master);
         if timed_out {
             self.reconfigure_the_rest(cx, new);
         }
@@ -445,7 +445,7 @@ impl Master {
         for (address, replica) in self.replicas.iter_mut().filter(|(address, _)| *address != new) {
             let not_started = replica.reconfiguration == Reconfiguration::NotStarted;
             if not_started && replica.server.send_replicaof(cx, &self.profile, Some(new)) {
-                self.profile.notice(cx, "+slave-reconf-sent-be", Subject::Replica(address));
+                self.profile.notice(cx, "+slave-reconf-sent-be", EventSubject::Replica(address));
             }
         }
     }
@@ -457,7 +457,7 @@ impl Server {
     pub(super) fn send_replicaof(
         &mut self,
         cx: &mut Cx<'_>,
-        profile: &Profile,
+        profile: &MasterProfile,
         master: Option<&Address>,
     ) -> bool {
         // A cluster node would refuse SLAVEOF, but still disconnect its clients on each attempt. Its role is set by its
@@ -474,13 +474,13 @@ impl Server {
             cx,
             profile,
             &commands,
-            Expected::Logged("a part of the transaction with SLAVEOF"),
+            ExpectedReply::Logged("a part of the transaction with SLAVEOF"),
         )
     }
 
     /// Tells the master to hand over its role. Clients stay paused until [`Self::end_handover`], because their writes would
     /// only cause errors.
-    fn send_failover(&mut self, cx: &mut Cx<'_>, profile: &Profile, to: &Address) -> bool {
+    fn send_failover(&mut self, cx: &mut Cx<'_>, profile: &MasterProfile, to: &Address) -> bool {
         // The master knows a replica only by the name or address that the replica announces.
         let announced = self.info.replicas.iter().find(|replica| cx.hosts.are_same(replica, to));
         let host = announced.map_or(cx.hosts.shown(&to.host), |replica| &replica.host).to_owned();
@@ -488,17 +488,17 @@ impl Server {
         let time = HANDOVER_MS.to_string();
         let commands: [Command<'_>; 2] =
             [("CLIENT PAUSE", &[&time, "WRITE"]), ("FAILOVER", &["TO", &host, &port, "TIMEOUT", &time])];
-        self.send_transaction(cx, profile, &commands, Expected::Handover)
+        self.send_transaction(cx, profile, &commands, ExpectedReply::Handover)
     }
 
     /// Stores the new role of a server after a handover, and disconnects its clients.
-    fn end_handover(&mut self, cx: &mut Cx<'_>, profile: &Profile) {
+    fn end_handover(&mut self, cx: &mut Cx<'_>, profile: &MasterProfile) {
         let commands = [REWRITE, KILL_NORMAL, KILL_PUBSUB, ("CLIENT UNPAUSE", &[])];
         self.send_transaction(
             cx,
             profile,
             &commands,
-            Expected::Logged("a part of the transaction after FAILOVER"),
+            ExpectedReply::Logged("a part of the transaction after FAILOVER"),
         );
     }
 
@@ -506,16 +506,16 @@ impl Server {
     fn send_transaction(
         &mut self,
         cx: &mut Cx<'_>,
-        profile: &Profile,
+        profile: &MasterProfile,
         commands: &[Command<'_>],
-        expected: Expected,
+        expected: ExpectedReply,
     ) -> bool {
         let mut send = |(name, arguments): &Command<'_>, expected| {
             let mut words = Vec::from_iter(name.split(' ').chain(arguments.iter().copied()));
             words[0] = profile.options.command(words[0]);
             self.link.send(cx, expected, &words)
         };
-        [("MULTI", &[][..])].iter().chain(commands).all(|command| send(command, Expected::Logged(command.0)))
+        [("MULTI", &[][..])].iter().chain(commands).all(|command| send(command, ExpectedReply::Logged(command.0)))
             && send(&("EXEC", &[]), expected)
     }
 }

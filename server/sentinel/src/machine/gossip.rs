@@ -1,9 +1,9 @@
 //! Hello messages: they introduce other Sentinels, and announce greater epochs and new masters.
 
 use super::event::{Action, Cx, LogLevel};
-use super::instance::{Master, Replica, Server, Watcher};
+use super::instance::{Master, Replica, Server, PeerOpinion};
 use super::link::Link;
-use super::profile::Subject;
+use super::profile::EventSubject;
 use super::{Machine, Peer, Shared};
 use crate::address::Address;
 use crate::hello::Hello;
@@ -47,7 +47,7 @@ impl Machine {
             master.config_epoch = hello.config_epoch;
             self.shared.save = true;
             if !cx.hosts.are_same(&hello.master, master.current_address()) {
-                let sender = Subject::Sentinel(&hello.id, &hello.sentinel);
+                let sender = EventSubject::Sentinel(&hello.id, &hello.sentinel);
                 master.profile.warn(cx, "+config-update-from", sender);
                 // The replica may be known by another name.
                 let known = master.replicas.keys().find(|known| cx.hosts.are_same(known, &hello.master));
@@ -96,7 +96,7 @@ impl Machine {
         self.shared.save = true;
         if known {
             let details = format!("ip {} port {} for {id}", cx.hosts.shown(&address.host), address.port);
-            master.profile.emit(cx, LogLevel::Notice, "+sentinel-address-switch", Subject::Master, &details);
+            master.profile.emit(cx, LogLevel::Notice, "+sentinel-address-switch", EventSubject::Master, &details);
         } else {
             self.remove_peers_at(cx, hello, i64::MAX);
         }
@@ -109,9 +109,9 @@ impl Machine {
         }
         let others = self.masters.values().filter(|master| master.sentinels.contains_key(id)).count();
         let Some(master) = self.masters.get_mut(&hello.master_name) else { return false };
-        let subject = Subject::Sentinel(id, address);
+        let subject = EventSubject::Sentinel(id, address);
         if !known {
-            master.sentinels.insert(id.clone(), Watcher::new(now_ms));
+            master.sentinels.insert(id.clone(), PeerOpinion::new(now_ms));
             master.profile.notice(cx, "+sentinel", subject);
         } else if others > 1 {
             let details = format!("{} additional matching instances", others - 1);
@@ -134,7 +134,7 @@ impl Machine {
                     .is_some_and(|peer| cx.hosts.are_same(&peer.address, &hello.sentinel))
         };
         let Some(obsolete) = master.sentinels.keys().find(same_address).cloned() else { return };
-        let subject = Subject::Sentinel(&obsolete, &hello.sentinel);
+        let subject = EventSubject::Sentinel(&obsolete, &hello.sentinel);
         master.profile.notice(cx, "+sentinel-invalid-addr", subject);
         for master in self.masters.values_mut() {
         master.sentinels.remove(&obsolete);
@@ -184,7 +184,7 @@ impl Master {
         self.profile.address = new;
         self.voted_ms = self.voted_ms.filter(|_| self.vote.epoch > self.config_epoch);
         for (address, replica) in replicas {
-            self.profile.notice(cx, "+slave", Subject::Replica(&address));
+            self.profile.notice(cx, "+slave", EventSubject::Replica(&address));
             self.replicas.insert(address, replica);
         }
         shared.save = true;
@@ -212,6 +212,6 @@ impl Master {
         self.appointed_ms = None;
         self.failover_started_ms = None;
         self.next_election_ms = None;
-        self.sentinels.values_mut().for_each(Watcher::forget_opinion);
+        self.sentinels.values_mut().for_each(PeerOpinion::forget_opinion);
     }
 }

@@ -1,11 +1,11 @@
 //! What a Sentinel knows about masters, replicas and other Sentinels.
 
-use super::early::{Reason, Run};
+use super::early::{FastFailoverReason, MasterPosition};
 use super::event::{Cx, LogLevel};
 use super::failover::Failover;
 use super::link::Link;
-use super::profile::{Profile, Subject};
-use super::selection::Histories;
+use super::profile::{MasterProfile, EventSubject};
+use super::selection::RecentReplIds;
 use crate::address::Address;
 use crate::info::{Info, Role};
 use crate::notice::{Notice, RoleState};
@@ -14,15 +14,15 @@ use std::collections::BTreeMap;
 
 /// Whether an instance is down.
 #[derive(Clone, Copy, Default, Debug)]
-pub(super) struct Down {
+pub(super) struct DownState {
     pub is_down: bool,
     /// When the instance was last marked as down. Kept after it recovers.
     pub last_ms: Option<i64>,
 }
 
-impl Down {
+impl DownState {
     pub(super) fn mark(&mut self, now_ms: i64) {
-        *self = Down { is_down: true, last_ms: Some(now_ms) };
+        *self = DownState { is_down: true, last_ms: Some(now_ms) };
     }
 
     pub(super) fn was_up_for(&self, now_ms: i64, duration_ms: i64) -> bool {
@@ -52,7 +52,7 @@ pub(super) struct Server {
     /// INFO has arrived on the current connection.
     pub has_info_of_link: bool,
     /// SDOWN: this Sentinel considers the server down.
-    pub down: Down,
+    pub down: DownState,
     /// SCRIPT KILL has been sent since the server went down.
     pub script_killed: bool,
 }
@@ -72,7 +72,7 @@ impl Server {
             published_ms: Some(now_ms),
             notice: None,
             has_info_of_link: false,
-            down: Down::default(),
+            down: DownState::default(),
             script_killed: false,
         }
     }
@@ -102,8 +102,8 @@ impl Server {
     pub(super) fn update(
         &mut self,
         cx: &mut Cx<'_>,
-        profile: &Profile,
-        subject: Subject<'_>,
+        profile: &MasterProfile,
+        subject: EventSubject<'_>,
         expected: Role,
         info: &Info,
     ) -> bool {
@@ -203,8 +203,8 @@ pub(super) struct Vote {
 
 /// What another Sentinel says about a master.
 #[derive(Debug)]
-pub(super) struct Watcher {
-    pub down: Down,
+pub(super) struct PeerOpinion {
+    pub down: DownState,
     pub published_ms: Option<i64>,
     pub hello_ms: i64,
     pub asked_ms: Option<i64>,
@@ -214,10 +214,10 @@ pub(super) struct Watcher {
     pub vote: Vote,
 }
 
-impl Watcher {
-    pub(super) fn new(now_ms: i64) -> Watcher {
-        Watcher {
-            down: Down::default(),
+impl PeerOpinion {
+    pub(super) fn new(now_ms: i64) -> PeerOpinion {
+        PeerOpinion {
+            down: DownState::default(),
             published_ms: Some(now_ms),
             hello_ms: now_ms,
             asked_ms: None,
@@ -237,7 +237,7 @@ impl Watcher {
 /// A monitored master with its replicas and the other Sentinels that monitor it.
 #[derive(Debug)]
 pub(super) struct Master {
-    pub profile: Profile,
+    pub profile: MasterProfile,
     pub config_epoch: Epoch,
     /// This Sentinel started from a file that it saved itself, so it remembers earlier failovers.
     pub has_saved_state: bool,
@@ -246,14 +246,14 @@ pub(super) struct Master {
     pub voted_ms: Option<i64>,
     pub server: Server,
     /// ODOWN: enough Sentinels agree that the master is down.
-    pub objectively_down: Down,
+    pub objectively_down: DownState,
     /// When a restart of the master was detected. Cleared once it serves commands again.
     pub restarted_ms: Option<i64>,
-    pub run: Option<Run>,
+    pub run: Option<MasterPosition>,
     /// Whether the master allows a fast failover, as last logged.
     pub allows_early_failover: bool,
-    pub histories: Histories,
-    pub early_reason: Option<Reason>,
+    pub histories: RecentReplIds,
+    pub early_reason: Option<FastFailoverReason>,
     /// The master is down according to Redis' rules. Until then, only a fast failover is allowed.
     pub is_overdue: bool,
     pub replicas: BTreeMap<Address, Replica>,
@@ -263,7 +263,7 @@ pub(super) struct Master {
     pub appointed_ms: Option<i64>,
     /// The failover is waiting for the master to start, and this has been logged.
     pub awaits_start: bool,
-    pub sentinels: BTreeMap<SentinelId, Watcher>,
+    pub sentinels: BTreeMap<SentinelId, PeerOpinion>,
     /// The warning about too many Sentinels has been logged.
     pub is_full: bool,
     pub failover: Option<Failover>,

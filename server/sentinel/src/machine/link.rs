@@ -1,7 +1,7 @@
 //! The connections to one instance, and when it last answered.
 
 use super::event::{Action, Cx, LinkId, Purpose};
-use super::refusals::Refusals;
+use super::refusals::ErrorReplyLog;
 use crate::address::Address;
 use protocol::link::{Endpoints, LinkEnd, is_evidence};
 use std::collections::VecDeque;
@@ -17,7 +17,7 @@ const MAX_PENDING: usize = 100;
 
 /// What the machine does with a reply.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Expected {
+pub(super) enum ExpectedReply {
     /// The reply to the command with this name, which is only logged if it is an error.
     Logged(&'static str),
     /// The reply to SUBSCRIBE. After an error, the connection is useless.
@@ -34,24 +34,24 @@ pub(super) enum Expected {
     Opinion(String),
 }
 
-impl Expected {
+impl ExpectedReply {
     /// Returns the name of the command for the log.
     pub(super) fn command(&self) -> &'static str {
         match self {
-            Expected::Logged(command) => command,
-            Expected::Subscribed => "SUBSCRIBE",
-            Expected::Ping => "PING",
-            Expected::Info => "INFO",
-            Expected::WatchState => "PUBLISH",
-            Expected::Handover => "the transaction with FAILOVER",
-            Expected::Abort => "FAILOVER ABORT",
-            Expected::Opinion(_) => "SENTINEL IS-MASTER-DOWN-BY-ADDR",
+            ExpectedReply::Logged(command) => command,
+            ExpectedReply::Subscribed => "SUBSCRIBE",
+            ExpectedReply::Ping => "PING",
+            ExpectedReply::Info => "INFO",
+            ExpectedReply::WatchState => "PUBLISH",
+            ExpectedReply::Handover => "the transaction with FAILOVER",
+            ExpectedReply::Abort => "FAILOVER ABORT",
+            ExpectedReply::Opinion(_) => "SENTINEL IS-MASTER-DOWN-BY-ADDR",
         }
     }
 }
 
 /// The expected reply to the setup commands that start each connection.
-pub(super) const GREETING: Expected = Expected::Logged("AUTH or CLIENT SETNAME");
+pub(super) const GREETING: ExpectedReply = ExpectedReply::Logged("AUTH or CLIENT SETNAME");
 
 #[derive(Debug)]
 pub(super) struct Connection {
@@ -62,7 +62,7 @@ pub(super) struct Connection {
     /// The connection's endpoints as this Sentinel sees them. `peers_endpoints` is the server's view.
     pub endpoints: Option<Endpoints>,
     peers_endpoints: Option<Endpoints>,
-    expected: VecDeque<Expected>,
+    expected: VecDeque<ExpectedReply>,
 }
 
 #[derive(Debug)]
@@ -87,7 +87,7 @@ pub(super) struct Link {
     pub evidence_ms: Option<i64>,
     /// When a connection was first refused since the last successful one.
     refused_ms: Option<i64>,
-    pub refusals: Refusals,
+    pub refusals: ErrorReplyLog,
 }
 
 impl Link {
@@ -105,7 +105,7 @@ impl Link {
             lost_ms: None,
             evidence_ms: None,
             refused_ms: None,
-            refusals: Refusals::default(),
+            refusals: ErrorReplyLog::default(),
         }
     }
 
@@ -239,7 +239,7 @@ impl Link {
     }
 
     /// Sends a command. Returns false if there is no connection.
-    pub(super) fn send(&mut self, cx: &mut Cx<'_>, expected: Expected, command: &[&str]) -> bool {
+    pub(super) fn send(&mut self, cx: &mut Cx<'_>, expected: ExpectedReply, command: &[&str]) -> bool {
         let Some(connection) = self.commands.as_mut().filter(|connection| connection.is_up) else {
             return false;
         };
@@ -253,7 +253,7 @@ impl Link {
     pub(super) fn subscribe(&mut self, cx: &mut Cx<'_>, commands: Vec<Vec<String>>) {
         let Some(connection) = &mut self.subscription else { return };
         connection.expected.extend(vec![GREETING; commands.len() - 1]);
-        connection.expected.push_back(Expected::Subscribed);
+        connection.expected.push_back(ExpectedReply::Subscribed);
         cx.out.extend(commands.into_iter().map(|command| Action::Send { link: connection.id, command }));
     }
 
@@ -262,7 +262,7 @@ impl Link {
     }
 
     /// Dequeues the expected reply for the oldest outstanding command.
-    pub(super) fn take_expected(&mut self, id: LinkId) -> Option<Expected> {
+    pub(super) fn take_expected(&mut self, id: LinkId) -> Option<ExpectedReply> {
         self.find(id)?.0.expected.pop_front()
     }
 
@@ -288,7 +288,7 @@ impl Link {
     }
 
     pub(super) fn ping(&mut self, cx: &mut Cx<'_>, ping: &str) {
-        if self.send(cx, Expected::Ping, &[ping]) {
+        if self.send(cx, ExpectedReply::Ping, &[ping]) {
             self.pinged_ms = Some(cx.steady_ms);
             self.unanswered_since_ms.get_or_insert(cx.steady_ms);
         }

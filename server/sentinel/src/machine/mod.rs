@@ -54,9 +54,9 @@ use crate::address::Address;
 use crate::hello::Hello;
 use crate::notice::WatchState;
 use crate::settings::{Conf, Epoch, GlobalOptions, MasterConf, SentinelId};
-use instance::{Master, Replica, Server, Vote, Watcher};
+use instance::{Master, Replica, Server, Vote, PeerOpinion};
 use link::Link;
-use profile::{Profile, Subject};
+use profile::{MasterProfile, EventSubject};
 use protocol::link::LinkEnd;
 use std::collections::BTreeMap;
 
@@ -102,7 +102,7 @@ struct Tilt {
 
 /// The instance to which a connection belongs.
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Owner {
+enum LinkOwner {
     Master(String),
     Replica(String, Address),
     Sentinel(SentinelId),
@@ -110,12 +110,12 @@ enum Owner {
 
 #[derive(Default)]
 struct LinkTable {
-    owners: BTreeMap<LinkId, Owner>,
+    owners: BTreeMap<LinkId, LinkOwner>,
     opened: u64,
 }
 
 impl LinkTable {
-    fn open(&mut self, owner: Owner) -> LinkId {
+    fn open(&mut self, owner: LinkOwner) -> LinkId {
         self.opened += 1;
         let link = LinkId(self.opened);
         self.owners.insert(link, owner);
@@ -158,7 +158,7 @@ impl Machine {
             self.shared.peers.entry(id.clone()).or_insert_with(new);
         }
         let master = Master {
-            profile: Profile { name: conf.name.clone(), address: conf.address, options: conf.options },
+            profile: MasterProfile { name: conf.name.clone(), address: conf.address, options: conf.options },
             config_epoch: conf.config_epoch,
             has_saved_state: conf.is_saved,
             vote: Vote { epoch: conf.leader_epoch, leader: None },
@@ -173,7 +173,7 @@ impl Machine {
             // The vote may have been given a moment before the restart.
             voted_ms: (conf.leader_epoch > conf.config_epoch).then_some(now_ms),
             replicas: conf.replicas.into_iter().map(|address| (address, Replica::new(now_ms))).collect(),
-            sentinels: conf.sentinels.into_keys().map(|id| (id, Watcher::new(now_ms))).collect(),
+            sentinels: conf.sentinels.into_keys().map(|id| (id, PeerOpinion::new(now_ms))).collect(),
             is_full: false,
             most_replicas: 0,
             appointed_ms: None,
@@ -186,7 +186,7 @@ impl Machine {
             delay_logged_for_ms: None,
         };
         let quorum = format!("quorum {}", master.profile.options.quorum);
-        master.profile.emit(cx, LogLevel::Warning, "+monitor", Subject::Master, &quorum);
+        master.profile.emit(cx, LogLevel::Warning, "+monitor", EventSubject::Master, &quorum);
         self.masters.insert(conf.name, master);
     }
 
@@ -244,11 +244,11 @@ impl Machine {
     /// Returns the link state of the instance that owns this connection.
     fn link_mut(&mut self, link: LinkId) -> Option<&mut Link> {
         match self.shared.links.owners.get(&link)? {
-            Owner::Master(name) => Some(&mut self.masters.get_mut(name)?.server.link),
-            Owner::Replica(name, address) => {
+            LinkOwner::Master(name) => Some(&mut self.masters.get_mut(name)?.server.link),
+            LinkOwner::Replica(name, address) => {
                 Some(&mut self.masters.get_mut(name)?.replicas.get_mut(address)?.server.link)
             }
-            Owner::Sentinel(id) => Some(&mut self.shared.peers.get_mut(id)?.link),
+            LinkOwner::Sentinel(id) => Some(&mut self.shared.peers.get_mut(id)?.link),
         }
     }
 
@@ -288,11 +288,11 @@ impl Shared {
     }
 
     /// Advances the current epoch to `epoch`, if that is greater.
-    fn adopt_epoch(&mut self, cx: &mut Cx<'_>, profile: &Profile, epoch: Epoch) {
+    fn adopt_epoch(&mut self, cx: &mut Cx<'_>, profile: &MasterProfile, epoch: Epoch) {
         if epoch > self.current_epoch {
             self.current_epoch = epoch;
             self.save = true;
-            profile.emit(cx, LogLevel::Warning, "+new-epoch", Subject::Unnamed, &epoch.to_string());
+            profile.emit(cx, LogLevel::Warning, "+new-epoch", EventSubject::Unnamed, &epoch.to_string());
         }
     }
 }

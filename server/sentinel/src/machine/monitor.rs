@@ -1,17 +1,17 @@
 //! The periodic work: connections, PING, INFO, hello messages, and whether instances are down.
 
-use super::copies::Awaited;
+use super::copies::WaitReason;
 use super::early::VOTE_BINDS_MS;
 use super::event::{Action, Cx, LinkId, LogLevel, Purpose};
 use super::failover::{Failover, Stage};
 use super::instance::{Master, Server};
-use super::link::{Expected, GREETING, Link};
-use super::profile::{Profile, Subject};
-use super::{Machine, Owner, Peer, Shared};
+use super::link::{ExpectedReply, GREETING, Link};
+use super::profile::{MasterProfile, EventSubject};
+use super::{Machine, LinkOwner, Peer, Shared};
 use crate::address::Address;
 use crate::hello::Hello;
 use crate::info::Role;
-use crate::notice::{Notice, Verdict};
+use crate::notice::{Notice, RoleVerdict};
 use crate::settings::{Epoch, GlobalOptions, MasterOptions};
 use protocol::link::Endpoints;
 use std::collections::BTreeSet;
@@ -40,10 +40,10 @@ impl Machine {
         let Some(owner) = self.shared.links.owners.get(&id).cloned() else { return };
         let (user, pass) = self.credentials(&owner);
         let command = |name: &str| match &owner {
-            Owner::Master(master) | Owner::Replica(master, _) => {
+            LinkOwner::Master(master) | LinkOwner::Replica(master, _) => {
                 self.masters.get(master).map(|master| master.profile.options.command(name).to_owned())
             }
-            Owner::Sentinel(_) => None,
+            LinkOwner::Sentinel(_) => None,
         };
         let words = ["AUTH", "CLIENT", "SUBSCRIBE", "PING", "INFO"];
         let [auth, client, subscribe, ping, info] =
@@ -82,7 +82,7 @@ impl Machine {
     /// Requests INFO from the master that owns `link`, and from any replica that is taking over. A published state
     /// change is only a hint, because any client can publish.
     pub(super) fn refresh_master(&mut self, cx: &mut Cx<'_>, link: LinkId) {
-        let Some(Owner::Master(name)) = self.shared.links.owners.get(&link) else { return };
+        let Some(LinkOwner::Master(name)) = self.shared.links.owners.get(&link) else { return };
         let Some(Master { server, replicas, failover, profile, .. }) = self.masters.get_mut(name) else {
             return;
         };
@@ -93,24 +93,24 @@ impl Machine {
         }
     }
 
-    pub(super) fn server_mut(&mut self, owner: &Owner) -> Option<&mut Server> {
+    pub(super) fn server_mut(&mut self, owner: &LinkOwner) -> Option<&mut Server> {
         match owner {
-            Owner::Master(name) => Some(&mut self.masters.get_mut(name)?.server),
-            Owner::Replica(name, address) => {
+            LinkOwner::Master(name) => Some(&mut self.masters.get_mut(name)?.server),
+            LinkOwner::Replica(name, address) => {
                 Some(&mut self.masters.get_mut(name)?.replicas.get_mut(address)?.server)
             }
-            Owner::Sentinel(_) => None,
+            LinkOwner::Sentinel(_) => None,
         }
     }
 
     /// Returns the user and the password for an instance.
-    fn credentials(&self, owner: &Owner) -> (Option<String>, Option<String>) {
+    fn credentials(&self, owner: &LinkOwner) -> (Option<String>, Option<String>) {
         match owner {
-            Owner::Master(name) | Owner::Replica(name, _) => {
+            LinkOwner::Master(name) | LinkOwner::Replica(name, _) => {
                 let options = self.masters.get(name).map(|master| &master.profile.options);
                 options.map(|o| (o.auth_user.clone(), o.auth_pass.clone())).unwrap_or_default()
             }
-            Owner::Sentinel(_) => {
+            LinkOwner::Sentinel(_) => {
                 let GlobalOptions { sentinel_user, sentinel_pass, .. } = &self.shared.options;
                 match sentinel_pass {
                     Some(pass) => (sentinel_user.clone(), Some(pass.clone())),
@@ -160,7 +160,7 @@ impl Master {
             config_epoch: *config_epoch,
         };
 
-        let owner = || Owner::Master(profile.name.clone());
+        let owner = || LinkOwner::Master(profile.name.clone());
         server.link.reconnect(cx, &profile.address, || links.open(owner()));
         let info_ms = cx.timing.info_ms;
         let has_wrong_role = server.role == Some(Role::Replica);
@@ -174,7 +174,7 @@ impl Master {
 
         let urgent = is_open || server.down.is_down || failover.is_some();
         for (address, replica) in replicas {
-            let owner = || Owner::Replica(profile.name.clone(), address.clone());
+            let owner = || LinkOwner::Replica(profile.name.clone(), address.clone());
             replica.server.link.reconnect(cx, address, || links.open(owner()));
             let info_ms = if selected == Some(address) || is_alert {
                 QUICK_INFO_MS
@@ -187,7 +187,7 @@ impl Master {
         }
         for (id, watcher) in sentinels {
             let Some(Peer { address, link }) = peers.get_mut(id) else { continue };
-            link.reconnect(cx, address, || links.open(Owner::Sentinel(id.clone())));
+            link.reconnect(cx, address, || links.open(LinkOwner::Sentinel(id.clone())));
             if link.is_connected() && !link.is_congested() {
                 let is_published = hello.publish_if_due(cx, link, None, &mut watcher.published_ms);
                 link.ping_if_due(cx, "PING", profile.options.down_after_ms, is_published);
@@ -211,14 +211,14 @@ impl Master {
         self.most_replicas = self.most_replicas.min(counted.count()).max(processes.len());
         let notice = Notice {
             sentinel: shared.my_id.clone(),
-            verdict: Verdict::Replica,
+            verdict: RoleVerdict::Replica,
             sentinels: self.sentinels.len() + 1,
             votes_needed: self.votes_needed(),
             wants_hold: self.profile.options.crash_detection,
             wants_data_kept: can_promote,
             replicas: if can_promote { self.most_replicas } else { 0 },
             down_after_ms: self.profile.options.down_after_ms,
-            awaits_loading: self.awaited_copy(cx) == Some(Awaited::Loading),
+            awaits_loading: self.awaited_copy(cx) == Some(WaitReason::Loading),
             link: None,
         };
         let publish = self.profile.options.command("PUBLISH");
@@ -255,14 +255,14 @@ impl Master {
             now_ms - at_ms > profile.options.reboot_down_after_ms && profile.options.reboot_down_after_ms > 0
         });
         self.is_overdue = wrong_role || restart_failed || server.link.silence_ms(now_ms) > down_after_ms;
-        server.check(cx, profile, Subject::Master, self.is_overdue || self.early_reason.is_some());
+        server.check(cx, profile, EventSubject::Master, self.is_overdue || self.early_reason.is_some());
         for (address, replica) in replicas {
-            replica.server.check(cx, profile, Subject::Replica(address), false);
+            replica.server.check(cx, profile, EventSubject::Replica(address), false);
         }
         for (id, watcher) in sentinels {
             let Some(peer) = shared.peers.get(id) else { continue };
             let is_down = peer.link.silence_ms(now_ms) > down_after_ms;
-            let subject = Subject::Sentinel(id, &peer.address);
+            let subject = EventSubject::Sentinel(id, &peer.address);
             if is_down && !watcher.down.is_down {
                 watcher.down.mark(now_ms);
                 profile.warn(cx, "+sdown", subject);
@@ -303,7 +303,7 @@ impl Master {
 }
 
 impl Server {
-    fn send_periodic(&mut self, cx: &mut Cx<'_>, profile: &Profile, hello: &Announcement<'_>, info_ms: i64) {
+    fn send_periodic(&mut self, cx: &mut Cx<'_>, profile: &MasterProfile, hello: &Announcement<'_>, info_ms: i64) {
         if !self.link.is_connected() || self.link.is_congested() {
             return;
         }
@@ -335,19 +335,19 @@ impl Server {
         let period_ms = if self.is_unconfirmed() { period_ms.min(URGENT_INFO_MS) } else { period_ms };
         let is_known = |(last, at_ms): &(Notice, i64)| last == notice && cx.steady_ms - at_ms < period_ms;
         if is_ready && !self.link.is_congested() && !self.notice.as_ref().is_some_and(is_known) {
-            self.link.send(cx, Expected::WatchState, &[publish, Hello::CHANNEL, &notice.to_string()]);
+            self.link.send(cx, ExpectedReply::WatchState, &[publish, Hello::CHANNEL, &notice.to_string()]);
             self.notice = Some((notice.clone(), cx.steady_ms));
         }
     }
 
     pub(super) fn request_info(&mut self, cx: &mut Cx<'_>, info: &str) {
-        if self.link.send(cx, Expected::Info, &[info]) {
+        if self.link.send(cx, ExpectedReply::Info, &[info]) {
             self.info_requested_ms = Some(cx.steady_ms);
         }
     }
 
     /// Updates SDOWN.
-    fn check(&mut self, cx: &mut Cx<'_>, profile: &Profile, subject: Subject<'_>, other_reason: bool) {
+    fn check(&mut self, cx: &mut Cx<'_>, profile: &MasterProfile, subject: EventSubject<'_>, other_reason: bool) {
         let silent = self.link.silence_ms(cx.steady_ms) > profile.options.down_after_ms;
         let is_down = silent || other_reason;
         if is_down && !self.down.is_down {
@@ -394,7 +394,7 @@ impl Announcement<'_> {
         };
         let publish = options.map_or("PUBLISH", |options| options.command("PUBLISH"));
         let is_sent =
-            link.send(cx, Expected::Logged("PUBLISH"), &[publish, Hello::CHANNEL, &hello.to_string()]);
+            link.send(cx, ExpectedReply::Logged("PUBLISH"), &[publish, Hello::CHANNEL, &hello.to_string()]);
         if is_sent {
             *published_ms = Some(cx.steady_ms);
         }

@@ -3,7 +3,7 @@
 use super::Machine;
 use super::event::{Action, Cx, LogLevel};
 use super::failover::FailoverKind;
-use super::profile::Subject;
+use super::profile::EventSubject;
 use crate::address::Address;
 use crate::settings::{Epoch, MasterConf, SentinelId, is_sentinel_id};
 use std::fmt;
@@ -127,7 +127,7 @@ impl Machine {
                 master.reset(cx);
                 master.sentinels.clear();
                 master.is_full = false;
-                master.profile.warn(cx, "+reset-master", Subject::Master);
+                master.profile.warn(cx, "+reset-master", EventSubject::Master);
                 self.shared.save = true;
                 count += 1;
             }
@@ -156,7 +156,7 @@ impl Machine {
     pub fn remove(&mut self, cx: &mut Cx<'_>, name: &str) -> Result<(), CommandError> {
         let start = cx.out.len();
         let mut master = self.masters.remove(name).ok_or(CommandError::UnknownMaster)?;
-        master.profile.warn(cx, "-monitor", Subject::Master);
+        master.profile.warn(cx, "-monitor", EventSubject::Master);
         master.reset(cx);
         self.shared.save = true;
         self.forget_unused_peers(cx);

@@ -6,7 +6,7 @@ use crate::settings::MasterOptions;
 
 /// The subject of an event.
 #[derive(Clone, Copy)]
-pub(super) enum Subject<'a> {
+pub(super) enum EventSubject<'a> {
     Master,
     Replica(&'a Address),
     Sentinel(&'a str, &'a Address),
@@ -15,13 +15,13 @@ pub(super) enum Subject<'a> {
 }
 
 #[derive(Debug)]
-pub(super) struct Profile {
+pub(super) struct MasterProfile {
     pub name: String,
     pub address: Address,
     pub options: MasterOptions,
 }
 
-impl Profile {
+impl MasterProfile {
     /// Emits an event, whose text is the subject in Redis' format followed by `details`. A warning also runs the
     /// notification script.
     pub(super) fn emit(
@@ -29,23 +29,23 @@ impl Profile {
         cx: &mut Cx<'_>,
         level: LogLevel,
         channel: &'static str,
-        subject: Subject<'_>,
+        subject: EventSubject<'_>,
         details: &str,
     ) {
         let host = cx.hosts.shown(&self.address.host);
         let port = self.address.port;
         let name = &self.name;
         let mut text = match subject {
-            Subject::Master => format!("master {name} {host} {port}"),
-            Subject::Replica(replica) => {
+            EventSubject::Master => format!("master {name} {host} {port}"),
+            EventSubject::Replica(replica) => {
                 let replica = Address::new(cx.hosts.shown(&replica.host), replica.port);
                 format!("slave {replica} {} {} @ {name} {host} {port}", replica.host, replica.port)
             }
-            Subject::Sentinel(id, address) => {
+            EventSubject::Sentinel(id, address) => {
                 let sentinel = cx.hosts.shown(&address.host);
                 format!("sentinel {id} {sentinel} {} @ {name} {host} {port}", address.port)
             }
-            Subject::Unnamed => String::new(),
+            EventSubject::Unnamed => String::new(),
         };
         if !text.is_empty() && !details.is_empty() {
             text.push(' ');
@@ -59,11 +59,11 @@ impl Profile {
         }
     }
 
-    pub(super) fn warn(&self, cx: &mut Cx<'_>, channel: &'static str, subject: Subject<'_>) {
+    pub(super) fn warn(&self, cx: &mut Cx<'_>, channel: &'static str, subject: EventSubject<'_>) {
         self.emit(cx, LogLevel::Warning, channel, subject, "");
     }
 
-    pub(super) fn notice(&self, cx: &mut Cx<'_>, channel: &'static str, subject: Subject<'_>) {
+    pub(super) fn notice(&self, cx: &mut Cx<'_>, channel: &'static str, subject: EventSubject<'_>) {
         self.emit(cx, LogLevel::Notice, channel, subject, "");
     }
 
@@ -71,7 +71,7 @@ impl Profile {
     pub(super) fn announce_switch(&self, cx: &mut Cx<'_>, old: &Address, new: &Address) {
         let (from, to) = (cx.hosts.shown(&old.host), cx.hosts.shown(&new.host));
         let details = format!("{} {from} {} {to} {}", self.name, old.port, new.port);
-        self.emit(cx, LogLevel::Warning, "+switch-master", Subject::Unnamed, &details);
+        self.emit(cx, LogLevel::Warning, "+switch-master", EventSubject::Unnamed, &details);
     }
 
     /// Runs the script that tells clients about a new master. `role` is `leader` or `observer`.

@@ -15,9 +15,9 @@ const STATE_CODES: [&str; 3] = ["LOADING", "BUSY", "MASTERDOWN"];
 
 /// An instance's recently logged errors: maps each command and error to the time at which it was logged.
 #[derive(Default, Debug)]
-pub(super) struct Refusals(BTreeMap<(&'static str, String), i64>);
+pub(super) struct ErrorReplyLog(BTreeMap<(&'static str, String), i64>);
 
-impl Refusals {
+impl ErrorReplyLog {
     /// Logs a reply that is an error or, for EXEC, contains one. `command` is its name before any `rename-command`.
     pub(super) fn note(&mut self, cx: &mut Cx<'_>, instance: &str, command: &'static str, reply: &Reply) {
         let Some(error) = first_error(reply) else { return };

@@ -3,10 +3,10 @@
 use super::event::{Cx, LinkId, LogLevel, Reply};
 use super::failover::{Failover, Stage};
 use super::instance::{Master, Reconfiguration, Replica, Vote};
-use super::link::Expected;
-use super::profile::Subject;
+use super::link::ExpectedReply;
+use super::profile::EventSubject;
 use super::refusals::first_error;
-use super::{Action, Machine, Owner, Shared};
+use super::{Action, Machine, LinkOwner, Shared};
 use crate::address::Address;
 use crate::info::{Info, Role};
 use crate::notice::{RoleState, WatchState};
@@ -16,43 +16,43 @@ impl Machine {
     pub(super) fn reply(&mut self, cx: &mut Cx<'_>, id: LinkId, reply: Reply) {
         let Some(expected) = self.link_mut(id).and_then(|link| link.take_expected(id)) else { return };
         let is_refused = first_error(&reply).is_some();
-        if matches!(expected, Expected::Logged(_)) && !is_refused {
+        if matches!(expected, ExpectedReply::Logged(_)) && !is_refused {
             return;
         }
         let Some(owner) = self.shared.links.owners.get(&id).cloned() else { return };
-        if is_refused && expected != Expected::Abort {
+        if is_refused && expected != ExpectedReply::Abort {
             let instance = self.describe(&owner);
             self.link_mut(id)
                 .into_iter()
                 .for_each(|link| link.refusals.note(cx, &instance, expected.command(), &reply));
         }
         match expected {
-            Expected::Logged(_) | Expected::Abort => {}
-            Expected::Subscribed => {
+            ExpectedReply::Logged(_) | ExpectedReply::Abort => {}
+            ExpectedReply::Subscribed => {
                 if let (Reply::Error(_), Some(link)) = (reply, self.link_mut(id)) {
                     link.close_subscription(cx);
                 }
             }
-            Expected::Ping => self.pong(cx, &owner, id, &reply),
-            Expected::Info => {
+            ExpectedReply::Ping => self.pong(cx, &owner, id, &reply),
+            ExpectedReply::Info => {
                 let Reply::Text(text) = reply else { return };
                 match &owner {
-                    Owner::Master(name) => {
+                    LinkOwner::Master(name) => {
                         let Some(master) = self.masters.get_mut(name) else { return };
                         master.master_reported(cx, &mut self.shared, text);
                     }
-                    Owner::Replica(name, address) => {
+                    LinkOwner::Replica(name, address) => {
                         let Some(master) = self.masters.get_mut(name) else { return };
                         master.replica_reported(cx, &mut self.shared, address, text);
                     }
-                    Owner::Sentinel(_) => {}
+                    LinkOwner::Sentinel(_) => {}
                 }
             }
-            Expected::WatchState => {
+            ExpectedReply::WatchState => {
                 let Reply::Text(text) = reply else { return };
                 let Some(server) = self.server_mut(&owner) else { return };
                 let Some(watch_state) = WatchState::parse(&text) else { return };
-                if let Owner::Master(name) = &owner {
+                if let LinkOwner::Master(name) = &owner {
                     server.info.watch_state = Some(watch_state);
                     let Some(master) = self.masters.get_mut(name) else { return };
                     master.note_link(cx, watch_state.link);
@@ -63,15 +63,15 @@ impl Machine {
                     known.role = watch_state.role;
                 }
             }
-            Expected::Handover => {
-                let Owner::Master(name) = &owner else { return };
+            ExpectedReply::Handover => {
+                let LinkOwner::Master(name) = &owner else { return };
                 let Some(master) = self.masters.get_mut(name) else { return };
                 if is_refused {
                     master.failover_refused(cx);
                 }
             }
-            Expected::Opinion(name) => {
-                let Owner::Sentinel(id) = &owner else { return };
+            ExpectedReply::Opinion(name) => {
+                let LinkOwner::Sentinel(id) = &owner else { return };
                 let Some(master) = self.masters.get_mut(&name) else { return };
                 master.opinion_arrived(cx, id, &reply);
                 if !self.shared.is_tilted() {
@@ -82,21 +82,21 @@ impl Machine {
     }
 
     /// Returns the name of an instance in the log.
-    fn describe(&self, owner: &Owner) -> String {
+    fn describe(&self, owner: &LinkOwner) -> String {
         match owner {
-            Owner::Master(name) => match self.masters.get(name) {
+            LinkOwner::Master(name) => match self.masters.get(name) {
                 Some(master) => format!("The master {} of {name}", master.profile.address),
                 None => format!("The master of {name}"),
             },
-            Owner::Replica(name, address) => format!("The replica {address} of {name}"),
-            Owner::Sentinel(id) => match self.shared.peers.get(id) {
+            LinkOwner::Replica(name, address) => format!("The replica {address} of {name}"),
+            LinkOwner::Sentinel(id) => match self.shared.peers.get(id) {
                 Some(peer) => format!("The Sentinel {}", peer.address),
                 None => format!("The Sentinel {id}"),
             },
         }
     }
 
-    fn pong(&mut self, cx: &mut Cx<'_>, owner: &Owner, id: LinkId, reply: &Reply) {
+    fn pong(&mut self, cx: &mut Cx<'_>, owner: &LinkOwner, id: LinkId, reply: &Reply) {
         let (valid, busy, served) = match reply {
             Reply::Status(text) => (text == "PONG", false, text == "PONG"),
             Reply::Error(text) => {
@@ -108,11 +108,11 @@ impl Machine {
         if let Some(link) = self.link_mut(id) {
             link.pong(cx.steady_ms, valid);
         }
-        let (Owner::Master(name) | Owner::Replica(name, _)) = owner else { return };
+        let (LinkOwner::Master(name) | LinkOwner::Replica(name, _)) = owner else { return };
         let Some(master) = self.masters.get_mut(name) else { return };
         let script = master.profile.options.command("SCRIPT");
         let server = match owner {
-            Owner::Replica(_, address) => match master.replicas.get_mut(address) {
+            LinkOwner::Replica(_, address) => match master.replicas.get_mut(address) {
                 Some(replica) => &mut replica.server,
                 None => return,
             },
@@ -125,7 +125,7 @@ impl Machine {
         };
         if busy && server.down.is_down && !server.script_killed {
             server.script_killed = true;
-            server.link.send(cx, Expected::Logged("SCRIPT KILL"), &[script, "KILL"]);
+            server.link.send(cx, ExpectedReply::Logged("SCRIPT KILL"), &[script, "KILL"]);
         }
     }
 }
@@ -134,7 +134,7 @@ impl Master {
     fn master_reported(&mut self, cx: &mut Cx<'_>, shared: &mut Shared, text: String) {
         let info = &Info::parse(&text);
         self.server.info_text = Some(text);
-        let restarted = self.server.update(cx, &self.profile, Subject::Master, Role::Master, info);
+        let restarted = self.server.update(cx, &self.profile, EventSubject::Master, Role::Master, info);
         if restarted && self.profile.options.reboot_down_after_ms > 0 {
             self.restarted_ms = Some(cx.steady_ms);
         }
@@ -153,7 +153,7 @@ impl Master {
             let is_known = |known: &Address| hosts.are_same(known, address);
             if !self.replicas.keys().any(is_known) && shared.knows_host(cx, address) {
                 self.replicas.insert(address.clone(), Replica::new(cx.steady_ms));
-                self.profile.notice(cx, "+slave", Subject::Replica(address));
+                self.profile.notice(cx, "+slave", EventSubject::Replica(address));
                 shared.save = true;
             }
         }
@@ -170,7 +170,7 @@ impl Master {
         }
         let Some(replica) = self.replicas.get_mut(address) else { return };
         replica.server.info_text = Some(text);
-        let subject = Subject::Replica(address);
+        let subject = EventSubject::Replica(address);
         let old_role = replica.server.role;
         replica.server.update(cx, &self.profile, subject, Role::Replica, info);
         let is_new_run = replica.server.new_run_ms == Some(now_ms);
@@ -235,7 +235,7 @@ impl Master {
         let is_replaced = server.info.watch_state.is_some_and(|state| state.role == RoleState::Replaced);
         let is_due = !is_promoted && (long_enough || is_replaced || is_appointed);
         if to.is_some_and(|to| is_due && server.send_replicaof(cx, &self.profile, Some(&to))) {
-            self.profile.notice(cx, "+convert-to-slave", Subject::Replica(address));
+            self.profile.notice(cx, "+convert-to-slave", EventSubject::Replica(address));
         }
     }
 
@@ -251,7 +251,7 @@ impl Master {
         if wrong && sane && long_enough && replica.server.down.was_up_for(now_ms, wait_ms) {
             let to = self.profile.address.clone();
             if replica.server.send_replicaof(cx, &self.profile, Some(&to)) {
-                self.profile.notice(cx, "+fix-slave-config", Subject::Replica(address));
+                self.profile.notice(cx, "+fix-slave-config", EventSubject::Replica(address));
             }
         }
     }
@@ -280,7 +280,7 @@ impl Master {
     fn follow_reconfiguration(&mut self, cx: &mut Cx<'_>, address: &Address) {
         let Some(new_master) = self.failover.as_ref().and_then(Failover::new_master) else { return };
         let Some(replica) = self.replicas.get_mut(address) else { return };
-        let subject = Subject::Replica(address);
+        let subject = EventSubject::Replica(address);
         let is_sent = matches!(replica.reconfiguration, Reconfiguration::Sent { .. });
         if is_sent && replica.follows(cx, new_master) {
             replica.reconfiguration = Reconfiguration::InProgress;

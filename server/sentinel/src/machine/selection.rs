@@ -11,9 +11,9 @@ const HISTORIES_MAX: usize = 8;
 
 /// The replication IDs under which the current master has accepted writes.
 #[derive(Default, Debug)]
-pub(super) struct Histories(VecDeque<String>);
+pub(super) struct RecentReplIds(VecDeque<String>);
 
-impl Histories {
+impl RecentReplIds {
     pub(super) fn add(&mut self, replid: &String) {
         if !self.0.contains(replid) {
             self.0.push_front(replid.clone());

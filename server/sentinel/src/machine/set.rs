@@ -3,7 +3,7 @@
 use super::Machine;
 use super::event::{Cx, LogLevel};
 use super::instance::Master;
-use super::profile::Subject;
+use super::profile::EventSubject;
 use crate::conf::{directive_name, set_master_option};
 use std::fmt;
 
@@ -130,7 +130,7 @@ impl Master {
         }
         let shown = if option == "auth-pass" { "******".to_owned() } else { words[1..used].join(" ") };
         let details = format!("{} {shown}", words[0]);
-        self.profile.emit(cx, LogLevel::Warning, "+set", Subject::Master, &details);
+        self.profile.emit(cx, LogLevel::Warning, "+set", EventSubject::Master, &details);
         Ok(used)
     }
 }

@@ -7,7 +7,7 @@ mod names;
 
 use super::*;
 use crate::hosts::Hosts;
-use crate::notice::{Notice, Verdict};
+use crate::notice::{Notice, RoleVerdict};
 use crate::settings::MasterOptions;
 use crate::timing::Timing;
 use protocol::link::Endpoints;
@@ -51,7 +51,7 @@ struct Bench {
     /// All commands as `host command`, without PING, INFO and PUBLISH.
     commands: Vec<String>,
     /// The verdicts that were sent to the master.
-    verdicts: Vec<Verdict>,
+    verdicts: Vec<RoleVerdict>,
     saves: usize,
     /// Actions that follow, in this order.
     todo: VecDeque<Action>,

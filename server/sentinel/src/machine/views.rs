@@ -2,7 +2,7 @@
 
 use super::event::Cx;
 use super::failover::{Failover, FailoverKind, Stage};
-use super::instance::{Down, Master, Reconfiguration, Replica, Server, Watcher};
+use super::instance::{DownState, Master, Reconfiguration, Replica, Server, PeerOpinion};
 use super::link::Link;
 use super::{CommandError, Machine, Peer};
 use crate::address::Address;
@@ -75,7 +75,7 @@ impl Machine {
     /// SENTINEL SENTINELS.
     pub fn sentinels_view(&self, cx: &Cx<'_>, name: &str) -> Result<Vec<Fields>, CommandError> {
         let master = self.masters.get(name).ok_or(CommandError::UnknownMaster)?;
-        let view = |(id, watcher): (&String, &Watcher)| {
+        let view = |(id, watcher): (&String, &PeerOpinion)| {
             let peer = self.shared.peers.get(id)?;
             let users = self.masters.values().filter(|master| master.sentinels.contains_key(id)).count();
             Some(master.sentinel_view(cx, id, watcher, peer, users))
@@ -126,16 +126,16 @@ pub struct CachedInfo {
 }
 
 /// Builds the field list that describes an instance.
-struct View {
+struct FieldsBuilder {
     now_ms: i64,
     fields: Fields,
 }
 
-impl View {
+impl FieldsBuilder {
     /// Begins with the fields that all instances have.
-    fn new(cx: &Cx<'_>, name: &str, address: &Address, run_id: &str, flags: &[(bool, &str)]) -> View {
+    fn new(cx: &Cx<'_>, name: &str, address: &Address, run_id: &str, flags: &[(bool, &str)]) -> FieldsBuilder {
         let flags: Vec<&str> = flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| *flag).collect();
-        let mut view = View { now_ms: cx.steady_ms, fields: Vec::new() };
+        let mut view = FieldsBuilder { now_ms: cx.steady_ms, fields: Vec::new() };
         view.add("name", name);
         view.add("ip", cx.hosts.shown(&address.host));
         view.add("port", address.port);
@@ -164,7 +164,7 @@ impl View {
         self.add_age("last-ping-reply", Some(link.ponged_ms()));
     }
 
-    fn add_down(&mut self, name: &'static str, down: &Down) {
+    fn add_down(&mut self, name: &'static str, down: &DownState) {
         if down.is_down {
             self.add_age(name, down.last_ms);
         }
@@ -193,7 +193,7 @@ impl Master {
         let options = &profile.options;
         let server = self.current_server();
         let is_replaced = self.current_address() != &profile.address;
-        let objectively_down = if is_replaced { Down::default() } else { self.objectively_down };
+        let objectively_down = if is_replaced { DownState::default() } else { self.objectively_down };
         let flags = [
             (server.down.is_down, "s_down"),
             (objectively_down.is_down, "o_down"),
@@ -209,7 +209,7 @@ impl Master {
             (self.restarted_ms.is_some() && !is_replaced, "master_reboot"),
         ];
         let run_id = server.run_id.as_deref().unwrap_or_default();
-        let mut view = View::new(cx, &profile.name, self.current_address(), run_id, &flags);
+        let mut view = FieldsBuilder::new(cx, &profile.name, self.current_address(), run_id, &flags);
         view.add_link(&server.link, 1, failover.as_ref().map(|failover| &failover.stage));
         view.add_down("s-down-time", &server.down);
         view.add_down("o-down-time", &objectively_down);
@@ -246,7 +246,7 @@ impl Master {
             (server.script_killed, "script_kill_sent"),
         ];
         let run_id = server.run_id.as_deref().unwrap_or_default();
-        let mut view = View::new(cx, &name, address, run_id, &flags);
+        let mut view = FieldsBuilder::new(cx, &name, address, run_id, &flags);
         view.add_link(&server.link, 1, None);
         view.add_down("s-down-time", &server.down);
         view.add("down-after-milliseconds", self.profile.options.down_after_ms);
@@ -262,14 +262,14 @@ impl Master {
         view.fields
     }
 
-    fn sentinel_view(&self, cx: &Cx<'_>, id: &str, watcher: &Watcher, peer: &Peer, users: usize) -> Fields {
+    fn sentinel_view(&self, cx: &Cx<'_>, id: &str, watcher: &PeerOpinion, peer: &Peer, users: usize) -> Fields {
         let flags = [
             (watcher.down.is_down, "s_down"),
             (true, "sentinel"),
             (!peer.link.is_connected(), "disconnected"),
             (watcher.says_down, "master_down"),
         ];
-        let mut view = View::new(cx, id, &peer.address, id, &flags);
+        let mut view = FieldsBuilder::new(cx, id, &peer.address, id, &flags);
         view.add_link(&peer.link, users, None);
         view.add_down("s-down-time", &watcher.down);
         view.add("down-after-milliseconds", self.profile.options.down_after_ms);

@@ -2,7 +2,7 @@
 
 use super::data::{Data, Writes};
 use super::world::Host;
-use crate::{Address, PLANNED_START_MS, RestartRules, StartRole, Watch, WatchState};
+use crate::{Address, PLANNED_START_MS, RestartRules, StartRole, SentinelWatch, WatchState};
 use protocol::lineage::{Lineage, Term};
 
 /// The connection of a replica to its master.
@@ -46,7 +46,7 @@ pub(super) struct Server {
     /// Its data is that of this group, and nobody has told it to give that up.
     pub has_history: bool,
     pub master_lost_data: bool,
-    pub watch: Watch,
+    pub watch: SentinelWatch,
     /// The restart rules in the folder.
     pub saved: Option<RestartRules>,
     /// Its last process was a master, and it has accepted no other since.
@@ -65,7 +65,7 @@ fn start_role(master: &Option<Address>) -> StartRole {
 
 impl Server {
     pub(super) fn new(run_id: String, master: Option<Address>, now_ms: i64) -> Server {
-        let mut watch = Watch::new(None);
+        let mut watch = SentinelWatch::new(None);
         watch.loaded(now_ms, start_role(&master));
         Server {
             lineage: Lineage { terms: vec![Term::new(&run_id, 0)], ..Lineage::default() },
@@ -111,7 +111,7 @@ impl Server {
         self.saved = self.saved.filter(|_| folder != Folder::Lost);
         self.was_master &= folder != Folder::Lost;
         self.folder = folder;
-        self.watch = Watch::new(self.saved);
+        self.watch = SentinelWatch::new(self.saved);
         self.watch.loaded(now_ms, start_role(&self.master));
         self.link = Link::Down { since_ms: now_ms, was_in_sync: false };
         (self.run_id, self.started_ms, self.master_lost_data) = (run_id, now_ms, false);

@@ -5,7 +5,7 @@ use super::*;
 const RULES: RestartRules =
     RestartRules { confirmations: 2, keeps_data: true, replicas: 0, down_after_ms: 30_000 };
 
-fn notice(sentinel: &str, verdict: Verdict) -> Notice {
+fn notice(sentinel: &str, verdict: RoleVerdict) -> Notice {
     let text = format!("balas-notice sentinel={sentinel},verdict=wait,sentinels=3,votes=2,hold=1,guard=1");
     Notice { verdict, down_after_ms: 30_000, ..Notice::parse(&text).expect("a notice") }
 }
@@ -15,12 +15,12 @@ fn link(bits: u64) -> Endpoints {
 }
 
 /// A Sentinel that knows one replica confirms the master. Returns the link in the reply.
-fn confirm(watch: &mut Watch, now_ms: i64, sentinel: &str, bits: u64) -> Option<Endpoints> {
-    watch.notice(now_ms, Notice { replicas: 1, link: Some(link(bits)), ..notice(sentinel, Verdict::Master) })
+fn confirm(watch: &mut SentinelWatch, now_ms: i64, sentinel: &str, bits: u64) -> Option<Endpoints> {
+    watch.notice(now_ms, Notice { replicas: 1, link: Some(link(bits)), ..notice(sentinel, RoleVerdict::Master) })
 }
 
 /// Returns a master with the direct links 1, 2 and 3 to the Sentinels `a`, `b` and `c`.
-fn confirmed_master() -> Watch {
+fn confirmed_master() -> SentinelWatch {
     let mut watch = restarted_master();
     for (sentinel, bits) in [("a", 1), ("b", 2), ("c", 3)] {
         watch.link_opened(link(bits));
@@ -29,19 +29,19 @@ fn confirmed_master() -> Watch {
     watch
 }
 
-fn restarted_master() -> Watch {
-    let mut watch = Watch::new(RestartRules::parse(&RULES.to_string()));
+fn restarted_master() -> SentinelWatch {
+    let mut watch = SentinelWatch::new(RestartRules::parse(&RULES.to_string()));
     watch.loaded(1000, StartRole::Master { candidates: Some(Vec::new()) });
     watch
 }
 
 #[test]
 fn orders_need_enough_sentinels_and_expire() {
-    let mut watch = Watch::new(None);
+    let mut watch = SentinelWatch::new(None);
     watch.loaded(1000, StartRole::Master { candidates: Some(Vec::new()) });
-    watch.notice(1000, notice("a", Verdict::Master));
+    watch.notice(1000, notice("a", RoleVerdict::Master));
     assert_eq!((watch.restart_rules(), watch.holds_until_ms()), (None, 0));
-    watch.notice(1000, notice("b", Verdict::Master));
+    watch.notice(1000, notice("b", RoleVerdict::Master));
     assert_eq!(watch.restart_rules(), Some(RULES));
     watch.tick(1001 + FORGET_MS, false);
     assert_eq!(watch.restart_rules(), None);
@@ -50,9 +50,9 @@ fn orders_need_enough_sentinels_and_expire() {
 #[test]
 fn one_sentinel_that_knows_no_others_does_not_confirm_a_master() {
     let mut watch = restarted_master();
-    watch.notice(1100, Notice { sentinels: 1, votes_needed: 1, ..notice("a", Verdict::Master) });
+    watch.notice(1100, Notice { sentinels: 1, votes_needed: 1, ..notice("a", RoleVerdict::Master) });
     assert_eq!(watch.holds_until_ms(), 1000 + HOLD_MS);
-    watch.notice(1100, notice("b", Verdict::Master));
+    watch.notice(1100, notice("b", RoleVerdict::Master));
     assert_eq!(watch.holds_until_ms(), 0);
 }
 
@@ -60,14 +60,14 @@ fn one_sentinel_that_knows_no_others_does_not_confirm_a_master() {
 fn sentinels_extend_the_hold_up_to_a_limit() {
     let mut watch = restarted_master();
     for now_ms in (1000..1000 + UNCONFIRMED_MS).step_by(500) {
-        watch.notice(now_ms, notice("a", Verdict::Replica));
-        watch.notice(now_ms, notice("b", Verdict::Replica));
+        watch.notice(now_ms, notice("a", RoleVerdict::Replica));
+        watch.notice(now_ms, notice("b", RoleVerdict::Replica));
         let watch_state = watch.state(now_ms, None);
         assert_eq!((watch_state.role, watch_state.is_holding), (RoleState::Replaced, true));
     }
     let limit_ms = 1000 + UNCONFIRMED_MS;
     assert_eq!(watch.holds_until_ms(), limit_ms);
-    watch.notice(limit_ms - 1, Notice { awaits_loading: true, ..notice("a", Verdict::Wait) });
+    watch.notice(limit_ms - 1, Notice { awaits_loading: true, ..notice("a", RoleVerdict::Wait) });
     assert_eq!(watch.holds_until_ms(), limit_ms - 1 + HOLD_MS);
 }
 
@@ -75,11 +75,11 @@ fn sentinels_extend_the_hold_up_to_a_limit() {
 fn a_master_that_was_cut_off_is_replaced_unless_it_has_been_promoted_since() {
     let mut watch = confirmed_master();
     for (sentinel, role) in [("a", RoleState::Settled), ("b", RoleState::Replaced)] {
-        watch.notice(30_000, notice(sentinel, Verdict::Replica));
+        watch.notice(30_000, notice(sentinel, RoleVerdict::Replica));
         assert_eq!(watch.state(30_000, None).role, role);
     }
     watch.role_was_set();
-    watch.notice(30_000, notice("c", Verdict::Replica));
+    watch.notice(30_000, notice("c", RoleVerdict::Replica));
     assert_eq!(watch.state(30_000, None).role, RoleState::Settled);
 }
 
@@ -125,7 +125,7 @@ fn a_silent_sentinel_does_not_outweigh_one_with_evidence() {
 
 #[test]
 fn without_sentinels_the_hold_lasts_until_all_replicas_follow() {
-    let mut watch = Watch::new(Some(RestartRules { replicas: 2, ..RULES }));
+    let mut watch = SentinelWatch::new(Some(RestartRules { replicas: 2, ..RULES }));
     watch.loaded(1000, StartRole::Master { candidates: Some(Vec::new()) });
     watch.replica_follows(1100, Address::new("a", 1));
     (0..2).for_each(|_| watch.replica_follows(1000 + FOLLOWS_MS, Address::new("b", 1)));
@@ -137,7 +137,7 @@ fn without_sentinels_the_hold_lasts_until_all_replicas_follow() {
 
 #[test]
 fn a_replica_does_not_wait_for_ever() {
-    let mut watch = Watch::new(Some(RULES));
+    let mut watch = SentinelWatch::new(Some(RULES));
     watch.loaded(1000, StartRole::Replica);
     assert!(watch.restart_rules() == Some(RULES) && watch.holds_until_ms() == 0);
     watch.tick(2000, true);
@@ -146,10 +146,10 @@ fn a_replica_does_not_wait_for_ever() {
 
 #[test]
 fn a_master_that_may_have_a_successor_gives_its_replicas_a_minute_to_start() {
-    let mut watch = Watch::new(Some(RestartRules { replicas: 2, ..RULES }));
+    let mut watch = SentinelWatch::new(Some(RestartRules { replicas: 2, ..RULES }));
     watch.loaded(0, StartRole::Master { candidates: None });
     watch.replica_follows(FOLLOWS_MS, Address::new("a", 1));
-    ["a", "b"].into_iter().for_each(|sentinel| _ = watch.notice(3000, notice(sentinel, Verdict::Wait)));
+    ["a", "b"].into_iter().for_each(|sentinel| _ = watch.notice(3000, notice(sentinel, RoleVerdict::Wait)));
     assert_eq!(watch.holds_until_ms(), PLANNED_START_MS);
     assert_eq!([3000, PLANNED_START_MS].map(|now_ms| watch.awaited_replicas(now_ms)), [2, 0]);
     assert_eq!(watch.restart_rules().map(|rules| rules.replicas), Some(2), "the next process waits too");
@@ -160,7 +160,7 @@ fn a_master_that_may_have_a_successor_gives_its_replicas_a_minute_to_start() {
 #[test]
 fn a_replica_that_had_left_before_the_stop_is_not_awaited() {
     for (follower, awaited) in [("left", 2), ("connected", 0)] {
-        let mut watch = Watch::new(Some(RestartRules { replicas: 2, ..RULES }));
+        let mut watch = SentinelWatch::new(Some(RestartRules { replicas: 2, ..RULES }));
         watch.loaded(0, StartRole::Master { candidates: Some(vec![Address::new("connected", 1)]) });
         watch.replica_follows(FOLLOWS_MS, Address::new(follower, 1));
         assert_eq!(watch.awaited_replicas(FOLLOWS_MS), awaited, "{follower}");
@@ -181,7 +181,7 @@ fn a_master_expects_a_successor_after_its_own_absence_but_not_after_that_of_the_
     }
     let mut watch = confirmed_master();
     for (sentinel, is_majority) in [("a", false), ("b", true)] {
-        watch.notice(2000, notice(sentinel, Verdict::Replica));
+        watch.notice(2000, notice(sentinel, RoleVerdict::Replica));
         assert_eq!(watch.may_be_replaced(2000), is_majority);
     }
 }

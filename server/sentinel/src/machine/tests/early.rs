@@ -80,9 +80,9 @@ fn a_voter_does_not_confirm_the_master_while_a_replica_may_be_the_new_one() {
             false => _ = bench.infos.insert(NEW_REPLICA.to_owned(), "role:master\n".to_owned()),
         }
         bench.pass(5000);
-        assert_eq!(bench.verdicts.last(), Some(&Verdict::Wait));
+        assert_eq!(bench.verdicts.last(), Some(&RoleVerdict::Wait));
         bench.pass(2000);
-        assert_eq!(bench.verdicts.last(), Some(&Verdict::Master));
+        assert_eq!(bench.verdicts.last(), Some(&RoleVerdict::Master));
     }
 }
 
@@ -206,13 +206,13 @@ fn a_failover_is_repeated_as_soon_as_there_is_a_suitable_replica_only_if_the_mas
 #[test]
 fn a_sentinel_that_has_voted_does_not_confirm_the_master() {
     let mut bench = Bench::with_balas_master("early_failover=1");
-    assert_eq!(bench.verdicts.last(), Some(&Verdict::Master));
+    assert_eq!(bench.verdicts.last(), Some(&RoleVerdict::Master));
     bench.call(|machine, cx| machine.is_master_down_by_addr(cx, &address(MASTER), 1, Some("aaaa")));
     bench.verdicts.clear();
     bench.pass(super::super::early::VOTE_BINDS_MS - 100);
-    assert!(!bench.verdicts.is_empty() && !bench.verdicts.contains(&Verdict::Master), "{:?}", bench.verdicts);
+    assert!(!bench.verdicts.is_empty() && !bench.verdicts.contains(&RoleVerdict::Master), "{:?}", bench.verdicts);
     bench.pass(200);
-    assert_eq!(bench.verdicts.last(), Some(&Verdict::Master));
+    assert_eq!(bench.verdicts.last(), Some(&RoleVerdict::Master));
 }
 
 #[test]
