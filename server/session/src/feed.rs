@@ -16,7 +16,7 @@ use os::{Socket, log, write_some};
 use parking_lot::Mutex;
 use stats::ThreadStats;
 use std::io::{self, Write};
-use write_log::{Cursor, Lost, WriteLog};
+use write_log::{Cursor, OffsetUnavailable, WriteLog};
 
 /// The maximum size of one write to the socket.
 const PIECE_BYTES: usize = 256 * 1024;
@@ -193,7 +193,7 @@ impl Stream {
     /// Sends the log at least up to `end`, if the socket accepts it.
     fn send(&mut self, write_log: &WriteLog, end: u64) -> io::Result<u64> {
         let Some(cursor) = &self.cursor else { return Ok(0) };
-        let lost = |_: Lost| io::Error::from(io::ErrorKind::InvalidData);
+        let lost = |_: OffsetUnavailable| io::Error::from(io::ErrorKind::InvalidData);
         let mut sent = 0;
         loop {
             let from = cursor.get();

@@ -47,7 +47,7 @@ struct Writes {
 }
 
 /// A write that a lane has accepted.
-pub(crate) struct Accepted {
+pub(crate) struct LaneAppend {
     /// The log offset after the write.
     pub end: u64,
     /// The caller must merge the lanes.
@@ -79,7 +79,7 @@ impl Lanes {
 
     /// Adds `parts` to the lane of this thread, and their length to `end`. Returns `None` if the caller must append them
     /// to the log itself: if they are large, or need a database `db` that is not selected.
-    pub(crate) fn add(&self, end: &AtomicU64, db: Option<usize>, parts: &[&[u8]]) -> Option<Accepted> {
+    pub(crate) fn add(&self, end: &AtomicU64, db: Option<usize>, parts: &[&[u8]]) -> Option<LaneAppend> {
         let len: usize = parts.iter().map(|part| part.len()).sum();
         let index = io_thread_index().checked_rem(self.open.load(Ordering::Relaxed))?;
         let mut lane = self.lanes[index].lock();
@@ -94,7 +94,7 @@ impl Lanes {
             Some(last) if last.end == start => last.end = end,
             _ => offsets.push(start..end),
         }
-        Some(Accepted { end, is_full: bytes.len() >= FULL_BYTES })
+        Some(LaneAppend { end, is_full: bytes.len() >= FULL_BYTES })
     }
 
     /// Locks all open lanes. Requires: only one thread does this at a time.

@@ -40,9 +40,9 @@ pub struct WriteLog {
     /// The offset after the last byte, including writes that are still in the lanes.
     end: CachePadded<AtomicU64>,
     /// The merged content of the log. This lock is taken before the lanes' locks.
-    tail: CachePadded<Mutex<Tail>>,
+    tail: CachePadded<Mutex<LogBuffer>>,
     has_backlog: AtomicBool,
-    uncounted: Arc<CachePadded<Uncounted>>,
+    uncounted: Arc<CachePadded<UncountedMemory>>,
 }
 
 /// Whether the log retains recent writes for replicas that reconnect.
@@ -62,7 +62,7 @@ pub enum Backlog {
 }
 
 /// The memory that does not count toward `maxmemory`. It can be read without a lock.
-struct Uncounted {
+struct UncountedMemory {
     excess_bytes: AtomicU64,
     offered_bytes: AtomicU64,
 }
@@ -86,7 +86,7 @@ pub enum Part {
     Shared(Shared),
 }
 
-struct Tail {
+struct LogBuffer {
     chunks: VecDeque<Chunk>,
     /// The total memory of the chunks.
     chunk_room_bytes: usize,
@@ -106,14 +106,14 @@ struct Tail {
     chunk_bytes: u64,
     readers: Vec<Arc<AtomicU64>>,
     merger: Merger,
-    uncounted: Arc<CachePadded<Uncounted>>,
+    uncounted: Arc<CachePadded<UncountedMemory>>,
 }
 
 struct Chunk {
     start: u64,
     bytes: Bytes,
     /// The parts meant only for replicas or only for the AOF, sorted by offset.
-    exceptions: Vec<Exception>,
+    exceptions: Vec<RestrictedPart>,
 }
 
 enum Bytes {
@@ -122,7 +122,7 @@ enum Bytes {
 }
 
 /// A part of the log that is meant only for replicas or only for the AOF.
-enum Exception {
+enum RestrictedPart {
     /// These bytes are only for replicas, such as PING and PUBLISH.
     Replicas(Range<u64>),
     /// These bytes are only for the AOF, before the given offset. They have no offsets of their own, because
@@ -135,7 +135,7 @@ pub const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 
 /// The requested part of the log does not exist any more.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Lost;
+pub struct OffsetUnavailable;
 
 /// The position of a reader. The log keeps everything after it.
 pub struct Cursor {
@@ -148,22 +148,22 @@ impl Cursor {
     }
 
     /// Advances the cursor past `bytes` bytes that were read at `from`. Fails if the log was restarted meanwhile.
-    pub fn pass(&self, from: u64, bytes: usize) -> Result<(), Lost> {
+    pub fn pass(&self, from: u64, bytes: usize) -> Result<(), OffsetUnavailable> {
         let passed = from + bytes as u64;
         let moved = self.offset.compare_exchange(from, passed, Ordering::Relaxed, Ordering::Relaxed);
-        moved.map_or(Err(Lost), |_| Ok(()))
+        moved.map_or(Err(OffsetUnavailable), |_| Ok(()))
     }
 }
 
 impl WriteLog {
     pub fn new(backlog_bytes: u64) -> WriteLog {
-        let uncounted = Uncounted { excess_bytes: AtomicU64::new(0), offered_bytes: AtomicU64::new(0) };
+        let uncounted = UncountedMemory { excess_bytes: AtomicU64::new(0), offered_bytes: AtomicU64::new(0) };
         let uncounted = Arc::new(CachePadded::new(uncounted));
         WriteLog {
             active: AtomicBool::new(false),
             lanes: Lanes::default(),
             end: CachePadded::new(AtomicU64::new(0)),
-            tail: CachePadded::new(Mutex::new(Tail {
+            tail: CachePadded::new(Mutex::new(LogBuffer {
                 chunks: VecDeque::new(),
                 chunk_room_bytes: 0,
                 first: 0,
@@ -359,7 +359,7 @@ impl WriteLog {
 
     /// Runs `change` while no other write can reserve offsets. Returns the new end offset.
     #[inline(always)]
-    fn change(&self, change: impl FnOnce(&mut Tail)) -> u64 {
+    fn change(&self, change: impl FnOnce(&mut LogBuffer)) -> u64 {
         let mut tail = self.tail.lock();
         if self.lanes.are_open() {
             return self.change_beside_lanes(&mut tail, change);
@@ -369,7 +369,7 @@ impl WriteLog {
     }
 
     #[inline(never)]
-    fn change_beside_lanes(&self, tail: &mut Tail, change: impl FnOnce(&mut Tail)) -> u64 {
+    fn change_beside_lanes(&self, tail: &mut LogBuffer, change: impl FnOnce(&mut LogBuffer)) -> u64 {
         let mut lanes = self.empty_lanes(tail);
         change(tail);
         lanes.select(tail.db);
@@ -377,14 +377,14 @@ impl WriteLog {
     }
 
     #[inline(always)]
-    fn publish(&self, tail: &mut Tail) -> u64 {
+    fn publish(&self, tail: &mut LogBuffer) -> u64 {
         tail.trim();
         self.end.store(tail.end, Ordering::Release);
         tail.end
     }
 
     /// Moves the writes of the lanes to the chunks. The lanes stay locked.
-    fn empty_lanes(&self, tail: &mut Tail) -> LockedLanes<'_> {
+    fn empty_lanes(&self, tail: &mut LogBuffer) -> LockedLanes<'_> {
         let mut lanes = self.lanes.lock_all();
         tail.merger.take(&mut lanes);
         tail.append_taken();
@@ -394,7 +394,7 @@ impl WriteLog {
 
     /// Locks the chunks, and merges in all writes that reserved their offsets before this call.
     #[inline]
-    fn merged_tail(&self) -> MutexGuard<'_, Tail> {
+    fn merged_tail(&self) -> MutexGuard<'_, LogBuffer> {
         let mut tail = self.tail.lock();
         if tail.end != self.end() {
             // The lanes are unlocked before their writes are copied.
@@ -430,10 +430,10 @@ impl WriteLog {
     }
 
     /// Creates a cursor at `offset`. Fails if the log does not contain this offset.
-    pub fn cursor_at(&self, offset: u64) -> Result<Cursor, Lost> {
+    pub fn cursor_at(&self, offset: u64) -> Result<Cursor, OffsetUnavailable> {
         let mut tail = self.merged_tail();
         if offset < tail.first || offset > tail.end {
-            return Err(Lost);
+            return Err(OffsetUnavailable);
         }
         let shared = Arc::new(AtomicU64::new(offset));
         tail.readers.push(shared.clone());
@@ -442,7 +442,7 @@ impl WriteLog {
 
     /// Reads up to `max` bytes for a replica whose cursor is at `from`. The log keeps them until
     /// [`Cursor::pass`] is called.
-    pub fn read(&self, from: u64, max: usize, out: &mut Vec<u8>) -> Result<(), Lost> {
+    pub fn read(&self, from: u64, max: usize, out: &mut Vec<u8>) -> Result<(), OffsetUnavailable> {
         let read = self.merged_tail().read_parts(from, max, |bytes, audience| {
             if audience != Audience::Aof {
                 out.extend_from_slice(bytes);
@@ -452,7 +452,7 @@ impl WriteLog {
     }
 
     /// Reads up to `max` bytes for the AOF, and moves its cursor. Returns how far the cursor has moved.
-    pub fn read_durable(&self, cursor: &Cursor, max: usize, out: &mut Vec<u8>) -> Result<usize, Lost> {
+    pub fn read_durable(&self, cursor: &Cursor, max: usize, out: &mut Vec<u8>) -> Result<usize, OffsetUnavailable> {
         let mut tail = self.merged_tail();
         let from = cursor.get();
         let to = tail.read_parts(from, max, |bytes, audience| {
@@ -476,7 +476,7 @@ fn chunk_bytes(backlog_bytes: u64) -> u64 {
     (backlog_bytes / 16).clamp(SMALLEST_CHUNK_BYTES, CHUNK_BYTES)
 }
 
-impl Tail {
+impl LogBuffer {
     fn memory_bytes(&self) -> (u64, u64) {
         let total = (self.chunks.capacity() * size_of::<Chunk>() + self.chunk_room_bytes) as u64;
         (total, total.saturating_sub(self.backlog_bytes))
@@ -511,9 +511,9 @@ impl Tail {
     }
 
     /// Calls `part` for each part of up to `max` bytes after `from`. Returns the offset after them.
-    fn read_parts(&self, from: u64, max: usize, mut part: impl FnMut(&[u8], Audience)) -> Result<u64, Lost> {
+    fn read_parts(&self, from: u64, max: usize, mut part: impl FnMut(&[u8], Audience)) -> Result<u64, OffsetUnavailable> {
         if !(self.first..=self.end).contains(&from) {
-            return Err(Lost);
+            return Err(OffsetUnavailable);
         }
         let to = self.end.min(from + max as u64);
         let mut at = from;
@@ -523,18 +523,18 @@ impl Tail {
             let passed = chunk.exceptions.partition_point(|exception| exception.end() < at);
             for exception in &chunk.exceptions[passed..] {
                 match exception {
-                    Exception::Replicas(range) => {
+                    RestrictedPart::Replicas(range) => {
                         let (start, end) = (range.start.clamp(at, chunk_to), range.end.clamp(at, chunk_to));
                         part(chunk.slice(at, start), Audience::All);
                         part(chunk.slice(start, end), Audience::Replicas);
                         at = end;
                     }
-                    Exception::Aof(place, bytes) if (at..chunk_to).contains(place) => {
+                    RestrictedPart::Aof(place, bytes) if (at..chunk_to).contains(place) => {
                         part(chunk.slice(at, *place), Audience::All);
                         part(bytes, Audience::Aof);
                         at = *place;
                     }
-                    Exception::Aof(..) => {}
+                    RestrictedPart::Aof(..) => {}
                 }
             }
             part(chunk.slice(at, chunk_to), Audience::All);
@@ -584,8 +584,8 @@ impl Tail {
         for chunk in self.chunks.iter_mut().rev().take_while(|chunk| chunk.end() > start) {
             let range = start.max(chunk.start)..chunk.end();
             match chunk.exceptions.last_mut() {
-                Some(Exception::Replicas(last)) if last.end == range.start => last.end = range.end,
-                _ => self.chunk_room_bytes += chunk.add(Exception::Replicas(range)),
+                Some(RestrictedPart::Replicas(last)) if last.end == range.start => last.end = range.end,
+                _ => self.chunk_room_bytes += chunk.add(RestrictedPart::Replicas(range)),
             }
         }
         self.note_memory();
@@ -596,7 +596,7 @@ impl Tail {
     fn place_aof_only(&mut self, offset: u64) {
         let chunk = self.chunks.back_mut().expect("the chunk of the offset");
         for bytes in self.aof_only.drain(..) {
-            self.chunk_room_bytes += chunk.add(Exception::Aof(offset, bytes));
+            self.chunk_room_bytes += chunk.add(RestrictedPart::Aof(offset, bytes));
         }
     }
 
@@ -728,18 +728,18 @@ impl Bytes {
     }
 }
 
-impl Exception {
+impl RestrictedPart {
     fn end(&self) -> u64 {
         match self {
-            Exception::Replicas(range) => range.end,
-            Exception::Aof(place, _) => *place,
+            RestrictedPart::Replicas(range) => range.end,
+            RestrictedPart::Aof(place, _) => *place,
         }
     }
 }
 
 impl Chunk {
     /// Adds an entry to `exceptions`, and returns the additional memory used.
-    fn add(&mut self, exception: Exception) -> usize {
+    fn add(&mut self, exception: RestrictedPart) -> usize {
         let room_before = self.exceptions_room();
         self.exceptions.push(exception);
         self.exceptions_room() - room_before
@@ -748,7 +748,7 @@ impl Chunk {
     fn exceptions_room(&self) -> usize {
         match self.exceptions.capacity() {
             0 => 0,
-            capacity => counted(capacity * size_of::<Exception>()),
+            capacity => counted(capacity * size_of::<RestrictedPart>()),
         }
     }
 

@@ -210,5 +210,5 @@ fn the_log_keeps_only_the_backlog_and_data_for_readers() {
     let (total, beyond_backlog) = log.memory_bytes();
     assert!(total > log.held_bytes() && beyond_backlog == total - 1000, "{total} {beyond_backlog}");
     assert_eq!(log.excess_bytes(), beyond_backlog);
-    assert_eq!(log.cursor_at(0).err(), Some(Lost));
+    assert_eq!(log.cursor_at(0).err(), Some(OffsetUnavailable));
 }

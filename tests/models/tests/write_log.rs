@@ -2,7 +2,7 @@
 
 use balas_models::gate::Gate;
 use balas_models::sync::{Arc, Mutex, set_io_thread_index};
-use balas_models::write_log::{Cursor, Lost, WriteLog};
+use balas_models::write_log::{Cursor, OffsetUnavailable, WriteLog};
 use balas_models::{Seen, check};
 use loom::thread::{self, JoinHandle};
 
@@ -157,7 +157,7 @@ fn the_log_keeps_the_data_that_a_reader_needs() {
                 assert!(text.is_empty() || text.starts_with('b'));
                 true
             }
-            Err(Lost) => false,
+            Err(OffsetUnavailable) => false,
         });
         let mut text = node.read(&early, PIECE_BYTES);
         join(writer);
