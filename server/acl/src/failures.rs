@@ -22,7 +22,7 @@ const ADDRESSES_MAX: usize = 4096;
 
 /// The number of failed logins per address since its last successful login.
 #[derive(Default)]
-pub struct Failures(Mutex<Generations>);
+pub struct LoginFailures(Mutex<Generations>);
 
 /// Two generations of failure counts. When `new` fills up or ages out, it replaces `old`, whose addresses are
 /// forgotten. This bounds memory usage, and keeps the cost of a login independent of the number of addresses.
@@ -33,7 +33,7 @@ struct Generations {
     began_ms: i64,
 }
 
-impl Failures {
+impl LoginFailures {
     /// Records a failed login, and returns the reply delay in milliseconds, at most `max_ms`. `now_ms` must come from a
     /// monotonic clock.
     pub fn add(&self, address: IpAddr, now_ms: i64, max_ms: u64) -> u64 {
@@ -88,13 +88,13 @@ mod tests {
         text.parse().unwrap()
     }
 
-    fn delays(failures: &Failures, from: &str, count: usize) -> Vec<u64> {
+    fn delays(failures: &LoginFailures, from: &str, count: usize) -> Vec<u64> {
         (0..count).map(|_| failures.add(address(from), 0, 1000)).collect()
     }
 
     #[test]
     fn delays_double_up_to_the_maximum_and_end_with_a_right_password() {
-        let failures = Failures::default();
+        let failures = LoginFailures::default();
         assert_eq!(delays(&failures, "10.0.0.1", 10), [0; 10]);
         assert_eq!(delays(&failures, "10.0.0.1", 6), [100, 200, 400, 800, 1000, 1000]);
         assert_eq!(delays(&failures, "10.0.0.2", 1), [0]);
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn addresses_of_one_ipv6_network_count_together() {
-        let failures = Failures::default();
+        let failures = LoginFailures::default();
         delays(&failures, "2001:db8::1", 10);
         assert_eq!(delays(&failures, "2001:db8::ffff:1", 1), [100]);
         assert_eq!(delays(&failures, "2001:db8:0:1::1", 1), [0]);
@@ -114,14 +114,14 @@ mod tests {
 
     #[test]
     fn the_only_failing_address_is_forgotten_too() {
-        let failures = Failures::default();
+        let failures = LoginFailures::default();
         assert_eq!(delays(&failures, "10.0.0.1", 11)[10], 100);
         assert_eq!(failures.add(address("10.0.0.1"), 2 * GENERATION_MS + 1, 1000), 0);
     }
 
     #[test]
     fn old_addresses_are_forgotten_and_the_tables_stay_small() {
-        let failures = Failures::default();
+        let failures = LoginFailures::default();
         delays(&failures, "10.0.0.1", 10);
         // Every failure renews the address.
         assert_eq!(failures.add(address("10.0.0.1"), GENERATION_MS + 1, 1000), 100);

@@ -1,7 +1,7 @@
 //! Users and roles in files: the `user` and `role` lines of redis.conf, and the file that `aclfile` names.
 
-use crate::role::{self, Roles, Subject};
-use crate::{Acl, Replaced, RuleError, Rules, has_space_or_nul, initial_default, merge_selectors};
+use crate::role::{self, Roles, PrincipalKind};
+use crate::{Acl, ReloadedUsers, RuleError, Rules, has_space_or_nul, initial_default, merge_selectors};
 use command_table::secrets::REDACTED;
 use config::text_file::{self, Pitfall, Syntax, is_false_space};
 use config::{Config, Settings, bytes_of, quoted, text_of};
@@ -74,7 +74,7 @@ impl Acl {
             std::iter::once(&b"reset"[..]).chain(rules.iter().map(|rule| &**rule)).collect();
         let fault =
             |error: Vec<u8>| format!("Error in {keyword} declaration: {}", String::from_utf8_lossy(&error));
-        if subject == Subject::Role {
+        if subject == PrincipalKind::Role {
             return self
                 .set_role(name.as_bytes(), &words[1..], settings.acl_all_channels())
                 .map(drop)
@@ -91,7 +91,7 @@ impl Acl {
 
     /// Replaces all users and roles by those in the file. If the file has errors, nothing changes, and all errors are
     /// returned.
-    pub fn load_file(&self, settings: &Settings) -> Result<Replaced, String> {
+    pub fn load_file(&self, settings: &Settings) -> Result<ReloadedUsers, String> {
         let name = &settings.aclfile;
         let text = text_file::read(&config::path_of(name), Syntax::Users).map_err(|error| {
             format!("Error loading ACLs, opening file '{name}': {}", config::strerror(&error))
@@ -108,8 +108,8 @@ impl Acl {
                     let name = String::from_utf8_lossy(&name);
                     errors += &format!("WARNING: Duplicate {keyword} '{name}' found on line {number}. ");
                 }
-                Ok(Some((Subject::Role, name, rules))) => drop(roles.insert(name, rules.into())),
-                Ok(Some((Subject::User, name, rules))) => users.push((number, name, rules)),
+                Ok(Some((PrincipalKind::Role, name, rules))) => drop(roles.insert(name, rules.into())),
+                Ok(Some((PrincipalKind::User, name, rules))) => users.push((number, name, rules)),
                 Err(error) => errors += &format!("{name}:{number}{error}. "),
             }
         }
@@ -131,7 +131,7 @@ impl Acl {
         Err(errors)
     }
 
-    fn saved_lines(&self) -> BTreeMap<(Subject, Box<[u8]>), Words> {
+    fn saved_lines(&self) -> BTreeMap<(PrincipalKind, Box<[u8]>), Words> {
         self.entries()
             .map(|(subject, name, rules)| ((subject, name.clone()), saved_words(subject, &name, &rules)))
             .collect()
@@ -173,15 +173,15 @@ impl Acl {
 type Words = Vec<Vec<u8>>;
 
 /// A `user` or `role` line of redis.conf: its kind, name and rules.
-type Declaration<'a> = (Subject, &'a str, &'a [String]);
+type Declaration<'a> = (PrincipalKind, &'a str, &'a [String]);
 
 /// Requires: the line begins with `user` or `role`, and a name.
 fn split_declaration(line: &[String]) -> Declaration<'_> {
-    (Subject::of_keyword(line[0].as_bytes()).expect("user or role"), &line[1], &line[2..])
+    (PrincipalKind::of_keyword(line[0].as_bytes()).expect("user or role"), &line[1], &line[2..])
 }
 
 /// Returns the words of a line in the ACL file.
-pub(crate) fn saved_words(subject: Subject, name: &[u8], rules: &Rules) -> Words {
+pub(crate) fn saved_words(subject: PrincipalKind, name: &[u8], rules: &Rules) -> Words {
     // Inside a selector, quotes are interpreted, and a trailing parenthesis would close the selector.
     let saved = |rule: &Vec<u8>| quoted_if(has_quotes(rule) || rule.ends_with(b")"), rule);
     let parts = rules.parts(
@@ -204,7 +204,7 @@ fn quoted_if(is_needed: bool, word: &[u8]) -> Vec<u8> {
 /// Whether a name appears to contain rules, separated by a no-break space instead of a normal one. The intended user
 /// would silently keep its initial rules. Lines written by the server, recognized by their `sanitize-payload` flag, are
 /// exempt.
-fn name_swallows_rules(name: &[u8], rules: &[&[u8]]) -> bool {
+fn name_contains_rules(name: &[u8], rules: &[&[u8]]) -> bool {
     text_of(name).contains(is_false_space)
         && !rules.iter().any(|rule| rule.ends_with(b"sanitize-payload"))
         && text_of(name).split(is_false_space).any(|part| {
@@ -216,11 +216,11 @@ fn name_swallows_rules(name: &[u8], rules: &[&[u8]]) -> bool {
 pub fn check_declaration(line: &[String]) -> Result<(), String> {
     let (subject, name, rules) = split_declaration(line);
     let keyword = subject.keyword();
-    if subject == Subject::Role {
+    if subject == PrincipalKind::Role {
         role::check_name(name.as_bytes())?;
     }
     let words: Vec<&[u8]> = rules.iter().map(String::as_bytes).collect();
-    if name_swallows_rules(&bytes_of(name), &words) {
+    if name_contains_rules(&bytes_of(name), &words) {
         return Err("Spaces not allowed in ACL usernames".into());
     }
     if let Err(start) = merge_selectors(&words) {
@@ -238,7 +238,7 @@ pub fn check_declaration(line: &[String]) -> Result<(), String> {
 }
 
 /// Returns a user's rules with passwords redacted, for logs and errors. Multi-word selectors are joined.
-pub fn shown_rules(rules: &[&[u8]]) -> Vec<Vec<u8>> {
+pub fn redacted_rules(rules: &[&[u8]]) -> Vec<Vec<u8>> {
     let merged = merge_selectors(rules).unwrap_or_else(|_| rules.iter().map(|rule| rule.to_vec()).collect());
     merged.iter().map(|rule| shown_rule(rule).unwrap_or(REDACTED).to_vec()).collect()
 }
@@ -259,7 +259,7 @@ fn shown_text(rule: &[u8]) -> String {
 
 /// Returns the first rule with an error for which `counts` is true.
 fn first_invalid(
-    subject: Subject,
+    subject: PrincipalKind,
     rules: &[String],
     all_channels: bool,
     counts: impl Fn(RuleError) -> bool,
@@ -273,7 +273,7 @@ fn first_invalid(
 }
 
 /// The name and the rules of a user or role.
-type Line = (Subject, Box<[u8]>, Rules);
+type Line = (PrincipalKind, Box<[u8]>, Rules);
 
 /// Validates a line of ACL LIST. The error names the user or role, and never contains a password.
 pub fn check_line(line: &str) -> Result<(), String> {
@@ -288,7 +288,7 @@ pub fn may_replicate(line: &str, all: &[String]) -> bool {
     let Some((_, name, rules)) = parse(line) else { return true };
     let roles = all.iter().filter_map(|line| parse(line));
     let mut roles =
-        roles.filter(|(subject, role, _)| *subject == Subject::Role && rules.role_names.contains(role));
+        roles.filter(|(subject, role, _)| *subject == PrincipalKind::Role && rules.role_names.contains(role));
     let allows = |rules: Rules| {
         let user = crate::User::new(&name, rules);
         user.may_replicate() && user.may_run(b"replconf", &["REPLCONF", "capa", "eof"])
@@ -319,22 +319,22 @@ fn read_line(line: &[u8], all_channels: bool) -> Result<Option<Line>, String> {
 
 fn read_words(words: &[&[u8]], all_channels: bool) -> Result<Line, String> {
     let (subject, name, rest) = match words {
-        [b"user", name, rest @ ..] => (Subject::User, name, rest),
+        [b"user", name, rest @ ..] => (PrincipalKind::User, name, rest),
         [b"role", name, rest @ ..] => {
             role::check_name(name).map_err(|error| format!(": invalid role name: {error}"))?;
-            (Subject::Role, name, rest)
+            (PrincipalKind::Role, name, rest)
         }
         [b"role"] => return Err(": a role line requires a role name".into()),
         _ => return Err(" should start with user keyword followed by the username".into()),
     };
-    if has_space_or_nul(name) || name_swallows_rules(name, rest) {
+    if has_space_or_nul(name) || name_contains_rules(name, rest) {
         let name = String::from_utf8_lossy(name.split(|&byte| byte <= b' ').next().unwrap_or_default());
         return Err(format!(": username '{name}' contains invalid characters"));
     }
     Ok((subject, (*name).into(), parse_rules(subject, rest, all_channels)?))
 }
 
-fn parse_rules(subject: Subject, words: &[&[u8]], all_channels: bool) -> Result<Rules, String> {
+fn parse_rules(subject: PrincipalKind, words: &[&[u8]], all_channels: bool) -> Result<Rules, String> {
     let merged =
         merge_selectors(words).map_err(|_| ": Unmatched parenthesis in selector definition".to_owned())?;
     let mut rules = Rules::new(all_channels);
@@ -345,7 +345,7 @@ fn parse_rules(subject: Subject, words: &[&[u8]], all_channels: bool) -> Result<
             RuleError::UnknownCommand => {
                 format!(": Error in applying operation '{}': {error}", String::from_utf8_lossy(rule))
             }
-            _ if subject == Subject::Role => format!(": Error in role declaration: {error}"),
+            _ if subject == PrincipalKind::Role => format!(": Error in role declaration: {error}"),
             _ => format!(": {error}"),
         })?;
     }

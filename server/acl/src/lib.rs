@@ -32,18 +32,18 @@ pub use check::{Call, explain, no_longer_permitted, no_perm, refusal};
 pub use databases::{DatabaseScope, Databases};
 pub use error::RuleError;
 pub use failures::network;
-pub use file::{check_declaration, check_line, may_replicate, shown_rules};
+pub use file::{check_declaration, check_line, may_replicate, redacted_rules};
 pub use limits::Resource;
 pub use log::{Context, Denial, Reason};
 pub use selector::{DenialReason, Selector, is_channel_among};
-pub use usage::{Delay, Membership, Usage, Work};
+pub use usage::{DelayGuard, UserConnectionGuard, Usage, UsageDelta};
 pub use user::{Hash, Rules, User};
 
 use config::Settings;
-use failures::Failures;
+use failures::LoginFailures;
 use log::Log;
 use parking_lot::RwLock;
-use role::{Roles, Subject};
+use role::{Roles, PrincipalKind};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
@@ -51,15 +51,15 @@ use std::sync::atomic::AtomicI64;
 const DEFAULT: &[u8] = b"default";
 
 /// A user, and its previous rules if it existed.
-type Changed = (Arc<User>, Option<Arc<Rules>>);
+type ChangedUser = (Arc<User>, Option<Arc<Rules>>);
 
 /// Users, each with its previous rules.
-pub type Updated = Vec<(Arc<User>, Arc<Rules>)>;
+pub type UpdatedUsers = Vec<(Arc<User>, Arc<Rules>)>;
 
 /// The users that ACL LOAD has kept or removed.
-pub struct Replaced {
+pub struct ReloadedUsers {
     /// The existing users that also appear in the file.
-    pub kept: Updated,
+    pub kept: UpdatedUsers,
     pub removed: Vec<Arc<User>>,
 }
 
@@ -71,7 +71,7 @@ pub struct Acl {
     /// The user of connections that have not authenticated. It is never removed, but its rules can change.
     pub default: Arc<User>,
     pub log: Log,
-    pub failures: Failures,
+    pub failures: LoginFailures,
     /// Until this time, INFO reports a Sentinel whose password has been removed.
     pub sentinel_outdated_until_ms: AtomicI64,
 }
@@ -87,7 +87,7 @@ impl Acl {
             saved: RwLock::default(),
             default,
             log: Log::default(),
-            failures: Failures::default(),
+            failures: LoginFailures::default(),
             sentinel_outdated_until_ms: AtomicI64::new(i64::MIN),
         }
     }
@@ -102,9 +102,9 @@ impl Acl {
     }
 
     /// Returns all roles, and then all users.
-    fn entries(&self) -> impl Iterator<Item = (Subject, Box<[u8]>, Arc<Rules>)> {
-        let roles = self.roles.read().clone().into_iter().map(|(name, rules)| (Subject::Role, name, rules));
-        roles.chain(self.users().into_iter().map(|user| (Subject::User, user.name.clone(), user.rules())))
+    fn entries(&self) -> impl Iterator<Item = (PrincipalKind, Box<[u8]>, Arc<Rules>)> {
+        let roles = self.roles.read().clone().into_iter().map(|(name, rules)| (PrincipalKind::Role, name, rules));
+        roles.chain(self.users().into_iter().map(|user| (PrincipalKind::User, user.name.clone(), user.rules())))
     }
 
     /// Returns the lines of ACL LIST.
@@ -132,10 +132,10 @@ impl Acl {
 
     /// Applies rules to a user, which is created if necessary. If a rule is invalid, nothing changes. Returns
     /// the user, and its previous rules if it existed.
-    pub fn set(&self, name: &[u8], rules: &[&[u8]], all_channels: bool) -> Result<Changed, Vec<u8>> {
+    pub fn set(&self, name: &[u8], rules: &[&[u8]], all_channels: bool) -> Result<ChangedUser, Vec<u8>> {
         let known = self.user(name);
         let old = known.as_ref().map(|user| user.rules());
-        let new = self.changed(Subject::User, old.as_deref(), rules, all_channels)?;
+        let new = self.changed(PrincipalKind::User, old.as_deref(), rules, all_channels)?;
         let user = match known {
             Some(user) => {
                 user.replace(new);
@@ -153,7 +153,7 @@ impl Acl {
     /// Returns the result of applying `rules` to the `old` ones of a user or role.
     fn changed(
         &self,
-        subject: Subject,
+        subject: PrincipalKind,
         old: Option<&Rules>,
         rules: &[&[u8]],
         all_channels: bool,
@@ -185,7 +185,7 @@ impl Acl {
     }
 
     /// Replaces the rules of all users. If `users` does not include `default`, that user is reset to its initial rules.
-    fn replace_all(&self, settings: &Settings, users: Vec<(Box<[u8]>, Rules)>) -> Replaced {
+    fn replace_all(&self, settings: &Settings, users: Vec<(Box<[u8]>, Rules)>) -> ReloadedUsers {
         let mut rules = BTreeMap::from([(DEFAULT.into(), initial_default(settings))]);
         rules.extend(users);
         let mut users = self.users.write();
@@ -202,7 +202,7 @@ impl Acl {
             };
             users.insert(name, user);
         }
-        Replaced { kept, removed: old.into_values().collect() }
+        ReloadedUsers { kept, removed: old.into_values().collect() }
     }
 }
 

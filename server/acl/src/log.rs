@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use strum::EnumCount;
 
 /// Number of recent entries searched for a matching denial.
-const SEARCHED: usize = 10;
+const MERGE_SEARCH_DEPTH: usize = 10;
 /// The maximum time between two denials that are merged.
-const REPETITION_MS: i64 = 60_000;
+const MERGE_WINDOW_MS: i64 = 60_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr, strum::EnumCount)]
 #[strum(const_into_str, serialize_all = "kebab-case")]
@@ -73,10 +73,10 @@ impl Log {
         let repeats = |entry: &Entry| {
             let other = &entry.what;
             (other.reason, other.context) == (what.reason, what.context)
-                && (now_ms - entry.updated_ms).abs() <= REPETITION_MS
+                && (now_ms - entry.updated_ms).abs() <= MERGE_WINDOW_MS
                 && (&other.object, &other.user) == (&what.object, &what.user)
         };
-        if let Some(at) = entries.iter().take(SEARCHED).position(repeats)
+        if let Some(at) = entries.iter().take(MERGE_SEARCH_DEPTH).position(repeats)
             && let Some(mut entry) = entries.remove(at)
         {
             entry.count += 1;

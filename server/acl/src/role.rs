@@ -3,7 +3,7 @@
 //! A role is a [`Rules`] value that has only selectors. A user's rules embed the rules of its roles, so a permission
 //! check needs no lookup. Changing a role therefore replaces the rules of all its users.
 
-use crate::{Acl, RuleError, Rules, Updated, User};
+use crate::{Acl, RuleError, Rules, UpdatedUsers, User};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -11,28 +11,28 @@ pub(crate) type Roles = BTreeMap<Box<[u8]>, Arc<Rules>>;
 
 /// Whether a list of rules belongs to a role or a user.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Subject {
+pub(crate) enum PrincipalKind {
     Role,
     User,
 }
 
-impl Subject {
+impl PrincipalKind {
     /// Returns the keyword that starts a declaration in a file.
     pub(crate) fn keyword(self) -> &'static str {
         match self {
-            Subject::Role => "role",
-            Subject::User => "user",
+            PrincipalKind::Role => "role",
+            PrincipalKind::User => "user",
         }
     }
 
-    pub(crate) fn of_keyword(word: &[u8]) -> Option<Subject> {
-        [Subject::Role, Subject::User].into_iter().find(|subject| subject.keyword().as_bytes() == word)
+    pub(crate) fn of_keyword(word: &[u8]) -> Option<PrincipalKind> {
+        [PrincipalKind::Role, PrincipalKind::User].into_iter().find(|subject| subject.keyword().as_bytes() == word)
     }
 
     pub(crate) fn apply(self, rules: &mut Rules, rule: &[u8], all_channels: bool) -> Result<(), RuleError> {
         match self {
-            Subject::Role => rules.apply_to_selectors(rule, all_channels),
-            Subject::User => rules.apply(rule, all_channels),
+            PrincipalKind::Role => rules.apply_to_selectors(rule, all_channels),
+            PrincipalKind::User => rules.apply(rule, all_channels),
         }
     }
 }
@@ -75,9 +75,9 @@ impl Acl {
     }
 
     /// As [`Acl::set`], for a role. Returns its users, each with its previous rules.
-    pub fn set_role(&self, name: &[u8], rules: &[&[u8]], all_channels: bool) -> Result<Updated, Vec<u8>> {
+    pub fn set_role(&self, name: &[u8], rules: &[&[u8]], all_channels: bool) -> Result<UpdatedUsers, Vec<u8>> {
         check_name(name)?;
-        let new = self.changed(Subject::Role, self.role(name).as_deref(), rules, all_channels)?;
+        let new = self.changed(PrincipalKind::Role, self.role(name).as_deref(), rules, all_channels)?;
         self.roles.write().insert(name.into(), Arc::new(new));
         let update = |user: Arc<User>| {
             let old = user.rules();

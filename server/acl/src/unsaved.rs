@@ -1,14 +1,14 @@
 //! Tracks the last saved users and roles, to report which changes a restart would lose.
 
 use crate::file::saved_words;
-use crate::role::Subject;
+use crate::role::PrincipalKind;
 use crate::{Acl, Rules};
 use config::{Config, Values, bytes_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
-pub(crate) type Entries = BTreeMap<(Subject, Box<[u8]>), Arc<Rules>>;
+pub(crate) type Entries = BTreeMap<(PrincipalKind, Box<[u8]>), Arc<Rules>>;
 
 impl Acl {
     pub(crate) fn snapshot(&self) -> Entries {
@@ -40,7 +40,7 @@ impl Acl {
     pub fn unsaved(&self) -> BTreeSet<Box<[u8]>> {
         let present = self.snapshot();
         let saved = self.saved.read();
-        let differs = |key: &&(Subject, Box<[u8]>)| match (present.get(*key), saved.get(*key)) {
+        let differs = |key: &&(PrincipalKind, Box<[u8]>)| match (present.get(*key), saved.get(*key)) {
             (Some(a), Some(b)) => {
                 !Arc::ptr_eq(a, b) && saved_words(key.0, &key.1, a) != saved_words(key.0, &key.1, b)
             }

@@ -14,29 +14,29 @@ const NANOS_PER_MS: i64 = 1_000_000;
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 const NANOS_PER_PERCENT: u64 = NANOS_PER_SECOND as u64 / 100;
 /// The burst allowance: unused budget accumulates for at most this long.
-const SAVED_NANOS: i64 = NANOS_PER_SECOND;
+const BURST_NANOS: i64 = NANOS_PER_SECOND;
 /// A user waits at most this long, even if a single command has consumed more.
 const DEBT_MAX_NANOS: i64 = 60 * NANOS_PER_SECOND;
 
 /// A token bucket for one rate limit. It is stored as the time at which everything spent so far is paid off, so it
 /// needs no refill timer and threads can share it without a lock.
 #[derive(Default)]
-struct Budget {
+struct RateBudget {
     earned_at_nanos: AtomicI64,
 }
 
-impl Budget {
+impl RateBudget {
     fn nanos_to_earn(amount: u64, per_second: u64) -> i64 {
         let nanos = u128::from(amount) * NANOS_PER_SECOND as u128 / u128::from(per_second);
         i64::try_from(nanos).unwrap_or(i64::MAX).min(DEBT_MAX_NANOS)
     }
 
     fn spend(&self, amount: u64, per_second: u64, now_nanos: i64) {
-        self.add_debt(Budget::nanos_to_earn(amount, per_second), now_nanos);
+        self.add_debt(RateBudget::nanos_to_earn(amount, per_second), now_nanos);
     }
 
     fn add_debt(&self, nanos: i64, now_nanos: i64) {
-        let spent = |at: i64| Some((at.max(now_nanos - SAVED_NANOS) + nanos).min(now_nanos + DEBT_MAX_NANOS));
+        let spent = |at: i64| Some((at.max(now_nanos - BURST_NANOS) + nanos).min(now_nanos + DEBT_MAX_NANOS));
         let _ = self.earned_at_nanos.fetch_update(Relaxed, Relaxed, spent);
     }
 
@@ -47,24 +47,24 @@ impl Budget {
 
     /// Returns the remaining budget.
     fn left(&self, per_second: u64, now_nanos: i64) -> u64 {
-        let nanos = (-self.wait_nanos(now_nanos)).clamp(0, SAVED_NANOS);
+        let nanos = (-self.wait_nanos(now_nanos)).clamp(0, BURST_NANOS);
         (nanos as u128 * u128::from(per_second) / NANOS_PER_SECOND as u128) as u64
     }
 }
 
 /// The resources that a thread has consumed on behalf of a user.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct Work {
+pub struct UsageDelta {
     pub commands: u64,
     pub in_bytes: u64,
     pub out_bytes: u64,
     pub nanos: u64,
 }
 
-impl Work {
+impl UsageDelta {
     /// Returns the consumption since `before`. Saturates, because CONFIG RESETSTAT may have reset the counters.
-    pub fn since(&self, before: &Work) -> Work {
-        Work {
+    pub fn since(&self, before: &UsageDelta) -> UsageDelta {
+        UsageDelta {
             commands: self.commands.saturating_sub(before.commands),
             in_bytes: self.in_bytes.saturating_sub(before.in_bytes),
             out_bytes: self.out_bytes.saturating_sub(before.out_bytes),
@@ -78,9 +78,9 @@ impl Work {
 pub struct Usage {
     /// The user's limits, in the order of [`Resource::ALL`]. 0 means no limit.
     limits: [AtomicU64; Resource::ALL.len()],
-    ops: Budget,
-    bytes: Budget,
-    cpu: Budget,
+    ops: RateBudget,
+    bytes: RateBudget,
+    cpu: RateBudget,
     /// The moving average of the CPU time of the user's searches.
     search_nanos: AtomicU64,
     pub connections: AtomicU64,
@@ -144,10 +144,10 @@ impl Usage {
 
     /// Returns, for each active rate limit, its budget, its limit per second, and a function that extracts the amount
     /// to charge.
-    fn rates(&self) -> impl Iterator<Item = (&Budget, u64, fn(&Work) -> u64)> {
-        let ops: fn(&Work) -> u64 = |work| work.commands;
-        let bytes: fn(&Work) -> u64 = |work| work.in_bytes + work.out_bytes;
-        let cpu: fn(&Work) -> u64 = |work| work.nanos;
+    fn rates(&self) -> impl Iterator<Item = (&RateBudget, u64, fn(&UsageDelta) -> u64)> {
+        let ops: fn(&UsageDelta) -> u64 = |work| work.commands;
+        let bytes: fn(&UsageDelta) -> u64 = |work| work.in_bytes + work.out_bytes;
+        let cpu: fn(&UsageDelta) -> u64 = |work| work.nanos;
         let rates = [
             (&self.ops, self.limit(Resource::Ops), ops),
             (&self.bytes, self.limit(Resource::Bytes), bytes),
@@ -157,7 +157,7 @@ impl Usage {
     }
 
     /// Charges `work` to the user. `now_ms` reads a monotonic clock, and is called only if the user has a limit.
-    pub fn spend(&self, work: &Work, now_ms: impl FnOnce() -> i64) {
+    pub fn spend(&self, work: &UsageDelta, now_ms: impl FnOnce() -> i64) {
         self.totals.commands.fetch_add(work.commands, Relaxed);
         self.totals.in_bytes.fetch_add(work.in_bytes, Relaxed);
         self.totals.out_bytes.fetch_add(work.out_bytes, Relaxed);
@@ -184,7 +184,7 @@ impl Usage {
     fn correct_cpu(&self, old_nanos: u64, new_nanos: u64, now_ms: fn() -> i64) {
         let per_second = self.limit(Resource::Cpu) * NANOS_PER_PERCENT;
         if per_second > 0 {
-            let [old, new] = [old_nanos, new_nanos].map(|nanos| Budget::nanos_to_earn(nanos, per_second));
+            let [old, new] = [old_nanos, new_nanos].map(|nanos| RateBudget::nanos_to_earn(nanos, per_second));
             self.cpu.add_debt(new - old, now_ms() * NANOS_PER_MS);
         }
     }
@@ -225,21 +225,21 @@ impl Usage {
 }
 
 /// Counts a connection and its memory toward the user's limits until dropped.
-pub struct Membership {
+pub struct UserConnectionGuard {
     pub usage: Arc<Usage>,
     memory_bytes: u64,
 }
 
-impl Membership {
+impl UserConnectionGuard {
     /// Counts a new connection. Returns `None` if the user is at its connection limit.
-    pub fn begin(usage: &Arc<Usage>) -> Option<Membership> {
+    pub fn begin(usage: &Arc<Usage>) -> Option<UserConnectionGuard> {
         let limit = usage.limit(Resource::Connections);
         let is_allowed = |count: u64| (limit == 0 || count < limit).then_some(count + 1);
         if usage.connections.fetch_update(Relaxed, Relaxed, is_allowed).is_err() {
             usage.totals.refused.fetch_add(1, Relaxed);
             return None;
         }
-        Some(Membership { usage: usage.clone(), memory_bytes: 0 })
+        Some(UserConnectionGuard { usage: usage.clone(), memory_bytes: 0 })
     }
 
     /// Updates the memory of the connection.
@@ -252,7 +252,7 @@ impl Membership {
     }
 }
 
-impl Drop for Membership {
+impl Drop for UserConnectionGuard {
     fn drop(&mut self) {
         self.set_memory(0);
         self.usage.connections.fetch_sub(1, Relaxed);
@@ -260,17 +260,17 @@ impl Drop for Membership {
 }
 
 /// Counts a connection as delayed until dropped.
-pub struct Delay(Arc<Usage>);
+pub struct DelayGuard(Arc<Usage>);
 
-impl Delay {
-    pub fn begin(usage: &Arc<Usage>) -> Delay {
+impl DelayGuard {
+    pub fn begin(usage: &Arc<Usage>) -> DelayGuard {
         usage.delayed.fetch_add(1, Relaxed);
         usage.totals.delays.fetch_add(1, Relaxed);
-        Delay(usage.clone())
+        DelayGuard(usage.clone())
     }
 }
 
-impl Drop for Delay {
+impl Drop for DelayGuard {
     fn drop(&mut self) {
         self.0.delayed.fetch_sub(1, Relaxed);
     }
@@ -290,8 +290,8 @@ mod tests {
         Arc::new(usage)
     }
 
-    fn commands(commands: u64) -> Work {
-        Work { commands, ..Work::default() }
+    fn commands(commands: u64) -> UsageDelta {
+        UsageDelta { commands, ..UsageDelta::default() }
     }
 
     #[test]
@@ -326,7 +326,7 @@ mod tests {
     #[test]
     fn the_longest_wait_of_all_rates_counts() {
         let usage = limited(&["bytes=1kb", "cpu=50%", "ops=1000000"]);
-        let work = Work { commands: 1, in_bytes: 1024, out_bytes: 512, nanos: 1_000_000_000 };
+        let work = UsageDelta { commands: 1, in_bytes: 1024, out_bytes: 512, nanos: 1_000_000_000 };
         usage.spend(&work, || NOW_MS);
         // Half a second for the bytes, a whole one for the time.
         assert_eq!(usage.wait_ms(NOW_MS), Some(1000));
@@ -337,9 +337,9 @@ mod tests {
     #[test]
     fn nobody_waits_for_more_than_a_minute_or_because_of_an_old_limit() {
         let usage = limited(&["cpu=1%"]);
-        usage.spend(&Work { nanos: u64::MAX, ..Work::default() }, || NOW_MS);
+        usage.spend(&UsageDelta { nanos: u64::MAX, ..UsageDelta::default() }, || NOW_MS);
         assert_eq!(usage.wait_ms(NOW_MS), Some(59_000));
-        usage.spend(&Work { nanos: u64::MAX, ..Work::default() }, || NOW_MS);
+        usage.spend(&UsageDelta { nanos: u64::MAX, ..UsageDelta::default() }, || NOW_MS);
         assert_eq!(usage.wait_ms(NOW_MS), Some(60_000));
         let mut limits = Limits::default();
         limits.apply(b"cpu=2%").unwrap();
@@ -360,15 +360,15 @@ mod tests {
     #[test]
     fn connections_and_their_memory_count_until_they_are_dropped() {
         let usage = limited(&["connections=2", "memory=1kb"]);
-        let (first, mut second) = (Membership::begin(&usage), Membership::begin(&usage).unwrap());
-        assert!(Membership::begin(&usage).is_none());
+        let (first, mut second) = (UserConnectionGuard::begin(&usage), UserConnectionGuard::begin(&usage).unwrap());
+        assert!(UserConnectionGuard::begin(&usage).is_none());
         second.set_memory(2000);
         assert!(usage.is_over_memory());
         second.set_memory(500);
         assert!(!usage.is_over_memory());
         drop(second);
         assert_eq!(usage.memory_bytes.load(Relaxed), 0);
-        let third = Membership::begin(&usage);
+        let third = UserConnectionGuard::begin(&usage);
         assert!(first.is_some() && third.is_some());
         assert_eq!((usage.connections.load(Relaxed), usage.totals.refused.load(Relaxed)), (2, 1));
     }

@@ -4,7 +4,7 @@ use crate::Call;
 use crate::databases::DatabaseScope;
 use crate::error::RuleError;
 use crate::limits::Limits;
-use crate::role::{self, Roles, Subject};
+use crate::role::{self, Roles, PrincipalKind};
 use crate::selector::{DenialReason, Selector, find};
 use crate::usage::Usage;
 use arc_swap::ArcSwap;
@@ -290,17 +290,17 @@ impl Rules {
 
     /// Returns all rules as ACL LIST shows them.
     pub fn describe(&self) -> Vec<u8> {
-        self.parts(Subject::User, Selector::describe, Selector::describe).join(&b' ')
+        self.parts(PrincipalKind::User, Selector::describe, Selector::describe).join(&b' ')
     }
 
     /// Formats all rules. `root` formats the root selector, and `other` formats each additional selector.
     pub(crate) fn parts(
         &self,
-        subject: Subject,
+        subject: PrincipalKind,
         root: impl Fn(&Selector) -> Vec<u8>,
         other: impl Fn(&Selector) -> Vec<u8>,
     ) -> Vec<Vec<u8>> {
-        let flags = if subject == Subject::User { self.flags() } else { Vec::new() };
+        let flags = if subject == PrincipalKind::User { self.flags() } else { Vec::new() };
         let mut parts: Vec<Vec<u8>> = flags.into_iter().map(Vec::from).collect();
         parts.extend(self.passwords.iter().map(|hash| format!("#{}", hash.text()).into_bytes()));
         parts.push(root(&self.root));

@@ -9,7 +9,7 @@
 //! events, and accepts new events again.
 
 use crate::Session;
-use acl::{Acl, Denial, Reason, shown_rules};
+use acl::{Acl, Denial, Reason, redacted_rules};
 use arc_swap::ArcSwapOption;
 use command_table::Command;
 use command_table::secrets::{self, REDACTED, Secrets};
@@ -272,7 +272,7 @@ fn shown_args(command: &Command, argv: Argv<'_>) -> Vec<String> {
         Secrets::UserRules if all.len() > 3 => {
             let (words, rules) = all.split_at(3);
             let words = words.iter().map(|&word| word.into());
-            words.chain(shown_rules(rules).into_iter().map(Cow::from)).collect()
+            words.chain(redacted_rules(rules).into_iter().map(Cow::from)).collect()
         }
         Secrets::UserNames => all.into_iter().map(Cow::from).collect(),
         _ => {

@@ -10,7 +10,7 @@ use crate::{
     BlockedOn, Debugger, Multi, Receipt, ReplicaHandshake, Request, SharedString, Subscriptions, Ticket,
     TrackingOptions,
 };
-use acl::{Acl, Membership, User};
+use acl::{Acl, UserConnectionGuard, User};
 use command_table::{Command, DbSlot};
 use os::Socket;
 use protocol::json_rules::{Mark, Writer};
@@ -114,7 +114,7 @@ pub struct Session {
     /// The [fingerprint](acl::Hash::fingerprint) of the password of the last AUTH.
     password_fingerprint: Option<u32>,
     /// Counts the connection for its user. `None` before authentication.
-    pub(crate) membership: Option<Membership>,
+    pub(crate) membership: Option<UserConnectionGuard>,
     pub(crate) db: usize,
     pub(crate) resp: Resp,
     pub(crate) name: String,
@@ -214,7 +214,7 @@ impl Session {
     reader!(stale_mark: Option<u64>);
     reader!(flags: SessionFlags);
     reader!(user: Option<&Arc<User>>);
-    reader!(membership: Option<&Membership>);
+    reader!(membership: Option<&UserConnectionGuard>);
     reader!(db: usize);
     reader!(resp: Resp);
     reader!(name: &str);

@@ -9,7 +9,7 @@
 //! Clients of users without limits only cost a comparison: the thread's counters are read when it begins to work for
 //! another user, and once a second.
 
-use acl::{Delay, Usage, Work};
+use acl::{DelayGuard, Usage, UsageDelta};
 use command_table::{Command, Flags, Group, table};
 use os::clock;
 use protocol::Argv;
@@ -37,7 +37,7 @@ pub(super) struct Meter {
     /// `None` for the master, for commands between nodes, and for clients that have not authenticated.
     usage: Option<Arc<Usage>>,
     /// The thread's counters when it began to work for this user, or at its last report.
-    before: Work,
+    before: UsageDelta,
     /// The result of [`Meter::cpu_nanos`] when `before` was sampled.
     cpu_nanos_before: Option<u64>,
     has_other_threads: bool,
@@ -56,7 +56,7 @@ impl Meter {
             stats,
             counted_until: clock::monotonic(),
             usage: None,
-            before: Work::default(),
+            before: UsageDelta::default(),
             cpu_nanos_before: None,
             has_other_threads: false,
             check_at: 0,
@@ -104,7 +104,7 @@ impl Meter {
     /// the next command.
     pub(super) fn report_usage(&mut self) {
         let uncounted = clock::monotonic().saturating_duration_since(self.counted_until);
-        let total = Work {
+        let total = UsageDelta {
             commands: self.commands(),
             in_bytes: self.stats.net_in_bytes.get(),
             out_bytes: self.stats.net_out_bytes.get(),
@@ -185,7 +185,7 @@ impl Meter {
             self.check_time = usage.limits_cpu().then(|| clock::monotonic() + TIME_PER_CHECK);
             return false;
         }
-        conn.delay(Delay::begin(usage));
+        conn.delay(DelayGuard::begin(usage));
         true
     }
 }

@@ -1,6 +1,6 @@
 //! Redacts passwords from configuration errors and from the process's command line.
 
-use acl::shown_rules;
+use acl::redacted_rules;
 use config::text_file::{begins_comment, is_false_space};
 use config::{PARAMS, bytes_of, quoted, row_of, text_of};
 use protocol::request::split_quoted;
@@ -46,7 +46,7 @@ pub(super) fn line(line: &[u8]) -> String {
     let words: Vec<&[u8]> = words.as_argv().iter().collect();
     let (user, rules) = words.split_at(words.len().min(2));
     let user = user.iter().map(|word| quoted(&text_of(word), false));
-    let rules = shown_rules(rules).into_iter().map(|rule| String::from_utf8_lossy(&rule).into_owned());
+    let rules = redacted_rules(rules).into_iter().map(|rule| String::from_utf8_lossy(&rule).into_owned());
     user.chain(rules).collect::<Vec<_>>().join(" ")
 }
 

@@ -2,7 +2,7 @@
 
 use super::Conn;
 use crate::Wait;
-use acl::Delay;
+use acl::DelayGuard;
 
 /// The reason why a client waits.
 pub struct Waiting {
@@ -10,7 +10,7 @@ pub struct Waiting {
     /// The deadline, as registered in the IO thread's timeout list.
     pub deadline_ms: Option<i64>,
     /// Counts the client as delayed ([`Wait::Delayed`]).
-    _delay: Option<Delay>,
+    _delay: Option<DelayGuard>,
     /// The reply to a wrong password ([`Wait::LoginFailed`]).
     pub late_reply: Vec<u8>,
     /// Whether the client is registered in its IO thread's wait lists.
@@ -48,7 +48,7 @@ impl Conn {
     }
 
     /// Suspends the client until its user is back within its rate limits.
-    pub fn delay(&mut self, delay: Delay) {
+    pub fn delay(&mut self, delay: DelayGuard) {
         self.waiting = Some(Waiting { _delay: Some(delay), ..Waiting::new(Wait::Delayed, None) });
     }
 

@@ -2,7 +2,7 @@
 
 use super::{Session, SessionFlags};
 use crate::request::Request;
-use acl::{Acl, Membership, User};
+use acl::{Acl, UserConnectionGuard, User};
 use stats::Stats;
 use std::sync::Arc;
 
@@ -110,7 +110,7 @@ impl Session {
     /// Moves the connection to `user`'s connection count. Returns false if that user is at its connection limit.
     fn join(&mut self, user: &User) -> bool {
         if !self.membership.as_ref().is_some_and(|own| Arc::ptr_eq(&own.usage, &user.usage)) {
-            let Some(membership) = Membership::begin(&user.usage) else { return false };
+            let Some(membership) = UserConnectionGuard::begin(&user.usage) else { return false };
             self.membership = Some(membership);
         }
         self.flags.set(SessionFlags::LIMITED, user.usage.is_limited());

@@ -1,6 +1,6 @@
 //! Charges indexing CPU time to the users whose writes caused it.
 
-use acl::{Usage, Work};
+use acl::{Usage, UsageDelta};
 use os::clock;
 use parking_lot::Mutex;
 use std::cell::Cell;
@@ -32,7 +32,7 @@ impl Payer {
 
     fn charge(&self, nanos: u64) {
         if let Some(usage) = &self.0 {
-            usage.spend(&Work { nanos, ..Work::default() }, clock::steady_ms);
+            usage.spend(&UsageDelta { nanos, ..UsageDelta::default() }, clock::steady_ms);
             CHARGED_NANOS.set(CHARGED_NANOS.get() + nanos);
         }
     }
