@@ -8,26 +8,26 @@ pub type DbSlot = (usize, Slot);
 
 /// The slots of a command's keys.
 #[derive(Clone, Copy)]
-pub enum Target {
+pub enum SlotTarget {
     None,
     One(Slot),
     /// The slots must be determined key by key.
     Keys,
 }
 
-impl Target {
+impl SlotTarget {
     /// Returns the slot of all keys, if it is known.
     #[inline]
     pub fn slot(self) -> Option<Slot> {
         match self {
-            Target::One(slot) => Some(slot),
-            Target::None | Target::Keys => None,
+            SlotTarget::One(slot) => Some(slot),
+            SlotTarget::None | SlotTarget::Keys => None,
         }
     }
 }
 
 /// Appends the slots of a command's keys. If arguments are invalid, the result can be incomplete, and the
 /// handler returns an error.
-pub fn collect_places(command: &Command, argv: Argv<'_>, db: usize, places: &mut Vec<DbSlot>) {
+pub fn collect_slots(command: &Command, argv: Argv<'_>, db: usize, places: &mut Vec<DbSlot>) {
     let _ = command.spec.each_key(argv, |pos, _| places.push((db, Slot::of(argv.get(pos)))));
 }

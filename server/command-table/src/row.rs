@@ -4,7 +4,7 @@
 use crate::docs::{Deprecated, Docs, Tip};
 use crate::secrets::Secrets;
 use crate::spec::{
-    Acl, ChannelSpec, DatabaseSpec, Finder, Flags, Group, KeyFlags, KeySpec, Spec, VariableFlags,
+    Acl, ChannelSpec, DatabaseSpec, KeyFinder, Flags, Group, KeyFlags, KeySpec, Spec, VariableFlags,
 };
 
 /// A command's declaration. Every row must set [`Row::since`], [`Row::summary`] and [`Row::complexity`].
@@ -53,13 +53,13 @@ impl<H: Copy + 'static> Row<H> {
     }
 
     /// Sets the function that finds the keys that key specs cannot describe.
-    pub const fn finder(mut self, finder: Finder) -> Row<H> {
+    pub const fn finder(mut self, finder: KeyFinder) -> Row<H> {
         self.spec.finder = Some(finder);
         self
     }
 
     /// Like [`Row::finder`], for a finder that returns all keys. The key specs are only for COMMAND.
-    pub const fn finder_of_all(mut self, finder: Finder) -> Row<H> {
+    pub const fn finder_of_all(mut self, finder: KeyFinder) -> Row<H> {
         self.spec.finds_all = true;
         self.finder(finder)
     }

@@ -4,7 +4,7 @@ use crate::secrets::Secrets;
 use protocol::{Argv, Module};
 
 /// Calls the function with the position of each key that key specs cannot describe.
-pub(crate) type Finder = fn(Argv<'_>, &mut dyn FnMut(usize, KeyFlags));
+pub(crate) type KeyFinder = fn(Argv<'_>, &mut dyn FnMut(usize, KeyFlags));
 
 /// Returns the flags of a key with [`KeyFlags::VARIABLE_FLAGS`] for one call.
 pub(crate) type VariableFlags = fn(Argv<'_>) -> KeyFlags;
@@ -171,16 +171,16 @@ impl Group {
 
 /// The position at which the search for keys begins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Begin {
+pub enum BeginSearch {
     Index(usize),
     /// The argument after this word. The search begins at this index, from the end if it is negative.
     Keyword(&'static str, i32),
     Unknown,
 }
 
-/// Selects which arguments are keys, starting at the [`Begin`] position.
+/// Selects which arguments are keys, starting at the [`BeginSearch`] position.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Find {
+pub enum FindKeys {
     /// Every `step`th argument up to `last`, which is relative to the start position, or to the end if negative. If
     /// `limit` is greater than 1, only the first `1/limit` of the remaining arguments are considered.
     Range {
@@ -200,37 +200,37 @@ pub enum Find {
 /// A rule that describes the positions of keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct KeySpec {
-    pub begin: Begin,
-    pub find: Find,
+    pub begin: BeginSearch,
+    pub find: FindKeys,
     pub flags: KeyFlags,
 }
 
 impl KeySpec {
-    const fn new(begin: Begin, find: Find) -> KeySpec {
+    const fn new(begin: BeginSearch, find: FindKeys) -> KeySpec {
         KeySpec { begin, find, flags: KeyFlags::empty() }
     }
 
     /// The key is argument `pos`. Can be extended with [`KeySpec::range`] or [`KeySpec::keynum`].
     pub const fn index(pos: usize) -> KeySpec {
-        KeySpec::new(Begin::Index(pos), Find::Range { last: 0, step: 1, limit: 0 })
+        KeySpec::new(BeginSearch::Index(pos), FindKeys::Range { last: 0, step: 1, limit: 0 })
     }
 
     pub const fn keyword(word: &'static str, from: i32) -> KeySpec {
-        KeySpec::new(Begin::Keyword(word, from), Find::Range { last: 0, step: 1, limit: 0 })
+        KeySpec::new(BeginSearch::Keyword(word, from), FindKeys::Range { last: 0, step: 1, limit: 0 })
     }
 
     /// The keys cannot be determined from the arguments.
     pub const fn unknown() -> KeySpec {
-        KeySpec::new(Begin::Unknown, Find::Unknown)
+        KeySpec::new(BeginSearch::Unknown, FindKeys::Unknown)
     }
 
     pub const fn range(mut self, last: i32, step: usize, limit: usize) -> KeySpec {
-        self.find = Find::Range { last, step, limit };
+        self.find = FindKeys::Range { last, step, limit };
         self
     }
 
     pub const fn keynum(mut self, index: usize, first: usize, step: usize) -> KeySpec {
-        self.find = Find::KeyNum { index, first, step };
+        self.find = FindKeys::KeyNum { index, first, step };
         self
     }
 
@@ -244,15 +244,15 @@ impl KeySpec {
     pub fn each(&self, argv: Argv<'_>, f: &mut impl FnMut(usize)) -> Result<(), BadKeys> {
         let argc = argv.len();
         let begin = match self.begin {
-            Begin::Index(pos) => pos,
-            Begin::Keyword(word, from) => match keyword_position(argv, word, from) {
+            BeginSearch::Index(pos) => pos,
+            BeginSearch::Keyword(word, from) => match keyword_position(argv, word, from) {
                 Some(pos) => pos + 1,
                 None => return Ok(()),
             },
-            Begin::Unknown => return Ok(()),
+            BeginSearch::Unknown => return Ok(()),
         };
         let (first, last, step) = match self.find {
-            Find::Range { last, step, limit } => {
+            FindKeys::Range { last, step, limit } => {
                 let last = match last {
                     last if last >= 0 => begin + last as usize,
                     -1 if limit > 1 => begin + (argc - begin.min(argc)) / limit - 1,
@@ -260,7 +260,7 @@ impl KeySpec {
                 };
                 (begin, last, step)
             }
-            Find::KeyNum { index, first, step } => {
+            FindKeys::KeyNum { index, first, step } => {
                 if begin + index >= argc {
                     return Err(BadKeys);
                 }
@@ -274,7 +274,7 @@ impl KeySpec {
                     (count as usize - 1).checked_mul(step).and_then(|span| span.checked_add(begin + first));
                 (begin + first, last.ok_or(BadKeys)?, step)
             }
-            Find::Unknown => return Ok(()),
+            FindKeys::Unknown => return Ok(()),
         };
         if last >= argc && first <= last {
             return Err(BadKeys);
@@ -343,7 +343,7 @@ pub struct Spec {
     pub flags: Flags,
     pub keys: &'static [KeySpec],
     /// Finds the keys that key specs cannot describe.
-    pub finder: Option<Finder>,
+    pub finder: Option<KeyFinder>,
     /// The finder returns all keys. The key specs are only for COMMAND.
     pub(crate) finds_all: bool,
     pub variable_flags: Option<VariableFlags>,

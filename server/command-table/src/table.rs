@@ -37,7 +37,7 @@ fn fold(name: &[u8]) -> Option<u64> {
 
 impl Command {
     fn new(entry: &Entry, container: Option<&'static Spec>, next_id: &mut usize) -> Command {
-        use super::spec::{Begin, Find, KeyFlags};
+        use super::spec::{BeginSearch, FindKeys, KeyFlags};
         let spec = entry.spec;
         let full_name =
             container.map_or(spec.name.to_owned(), |container| format!("{}|{}", container.name, spec.name));
@@ -46,8 +46,8 @@ impl Command {
         let subcommands =
             entry.subcommands.iter().map(|sub| Command::new(sub, Some(spec), next_id)).collect();
         let one_key_first = spec.finder.is_none()
-            && matches!(spec.keys, [key] if key.begin == Begin::Index(1)
-            && matches!(key.find, Find::Range { last: 0, .. }) && !key.flags.contains(KeyFlags::NOT_KEY));
+            && matches!(spec.keys, [key] if key.begin == BeginSearch::Index(1)
+            && matches!(key.find, FindKeys::Range { last: 0, .. }) && !key.flags.contains(KeyFlags::NOT_KEY));
         let mut command = Command {
             spec,
             docs: entry.docs,

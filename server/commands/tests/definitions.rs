@@ -160,7 +160,7 @@ fn administrative_commands_are_those_that_change_the_server() {
 }
 
 mod rows {
-    use command_table::{Begin, Find, Flags, KeyFlags};
+    use command_table::{BeginSearch, FindKeys, Flags, KeyFlags};
     use command_table::{CommandTable, Mode, SHORT_NAME_MAX, table};
 
     #[test]
@@ -212,7 +212,7 @@ mod rows {
         for command in table().each() {
             let least = command.spec.arity.unsigned_abs() as usize;
             for key in command.spec.keys {
-                if let (Begin::Index(pos), Find::Range { last, .. }) = (key.begin, key.find) {
+                if let (BeginSearch::Index(pos), FindKeys::Range { last, .. }) = (key.begin, key.find) {
                     // All arguments from the first on: there may be none.
                     let all = pos <= least && last == -1;
                     let fits = pos < least && last.unsigned_abs() as usize <= least;
@@ -224,7 +224,7 @@ mod rows {
 }
 
 mod queues {
-    use command_table::Target;
+    use command_table::SlotTarget;
     use command_table::table;
     use protocol::Argv;
     use session::Queue;
@@ -235,7 +235,7 @@ mod queues {
         let command = table().find(args[0]).unwrap();
         let args: ArgVec = args.iter().copied().collect();
         let target =
-            if command.one_key_first { Target::One(Slot::of(args.as_argv().get(1))) } else { Target::Keys };
+            if command.one_key_first { SlotTarget::One(Slot::of(args.as_argv().get(1))) } else { SlotTarget::Keys };
         queue.push(command, args.as_argv(), target, None);
     }
 
@@ -269,7 +269,7 @@ mod queues {
         let mut queue = Queue::default();
         for ranges in [[(8, 11), (17, 18)], [(28, 31), (37, 39)]] {
             let argv = Argv::new(buf, &ranges);
-            queue.push(get, argv, Target::One(Slot::of(argv.get(1))), None);
+            queue.push(get, argv, SlotTarget::One(Slot::of(argv.get(1))), None);
         }
         let words = |args: [&str; 2]| args.map(|arg| arg.as_bytes().to_vec()).to_vec();
         assert_eq!(commands(&queue), [words(["GET", "a"]), words(["GET", "bc"])]);

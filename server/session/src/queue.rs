@@ -7,7 +7,7 @@
 //! ```
 
 use crate::large_arguments::LargeArguments;
-use command_table::{Command, DbSlot, Flags, Target, collect_places};
+use command_table::{Command, DbSlot, Flags, SlotTarget, collect_slots};
 use protocol::args::{Range, large_range};
 use protocol::{Argv, Slot};
 use std::cell::Cell;
@@ -25,7 +25,7 @@ struct Entry {
     bytes_at: usize,
     ranges_at: usize,
     argc: u32,
-    target: Target,
+    target: SlotTarget,
 }
 
 /// A command of a [`Queue`].
@@ -33,7 +33,7 @@ struct Entry {
 pub struct Queued<'a> {
     pub command: &'static Command,
     pub argv: Argv<'a>,
-    pub target: Target,
+    pub target: SlotTarget,
 }
 
 impl Queue {
@@ -42,7 +42,7 @@ impl Queue {
         &mut self,
         command: &'static Command,
         argv: Argv<'_>,
-        target: Target,
+        target: SlotTarget,
         large: Option<&LargeArguments>,
     ) {
         let (bytes_at, ranges_at) = (self.bytes.len(), self.ranges.len());
@@ -187,9 +187,9 @@ impl Multi {
         self.places.clear();
         for Queued { command, argv, target } in self.queue.iter() {
             match target {
-                Target::None => {}
-                Target::One(slot) => self.places.push((db, slot)),
-                Target::Keys => collect_places(command, argv, db, &mut self.places),
+                SlotTarget::None => {}
+                SlotTarget::One(slot) => self.places.push((db, slot)),
+                SlotTarget::Keys => collect_slots(command, argv, db, &mut self.places),
             }
         }
         self.places.extend(watched.iter().map(|(db, key)| (*db, Slot::of(key))));

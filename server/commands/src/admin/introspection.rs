@@ -6,7 +6,7 @@ pub(crate) mod syntax;
 use crate::common::help::help;
 use crate::common::prelude::*;
 use command_table::secrets::{self, Secrets};
-use command_table::{Acl, Begin, Command, Find, Flags, KeyFlags, table};
+use command_table::{Acl, BeginSearch, Command, FindKeys, Flags, KeyFlags, table};
 use protocol::{ArgVec, Module, Reply, Resp, glob};
 use std::sync::OnceLock;
 
@@ -121,7 +121,7 @@ fn legacy_range(command: &Command) -> (i64, i64, i64, bool) {
     let mut range: Option<(i64, i64)> = None;
     let specs = command.spec.keys;
     for spec in specs {
-        let (Begin::Index(pos), Find::Range { last, step, .. }) = (spec.begin, spec.find) else {
+        let (BeginSearch::Index(pos), FindKeys::Range { last, step, .. }) = (spec.begin, spec.find) else {
             movable = true;
             continue;
         };
@@ -152,9 +152,9 @@ fn reply_key_specs(reply: &mut Reply<'_>, specs: &[KeySpec]) {
         reply_statuses(reply, &key_flag_names(spec.flags));
         reply.text("begin_search");
         match spec.begin {
-            Begin::Unknown => reply_spec(reply, "unknown", &[]),
-            Begin::Index(pos) => reply_spec(reply, "index", &[("index", pos as i64)]),
-            Begin::Keyword(word, from) => {
+            BeginSearch::Unknown => reply_spec(reply, "unknown", &[]),
+            BeginSearch::Index(pos) => reply_spec(reply, "index", &[("index", pos as i64)]),
+            BeginSearch::Keyword(word, from) => {
                 reply.map(2);
                 reply.text("type");
                 reply.text("keyword");
@@ -168,13 +168,13 @@ fn reply_key_specs(reply: &mut Reply<'_>, specs: &[KeySpec]) {
         }
         reply.text("find_keys");
         match spec.find {
-            Find::Unknown => reply_spec(reply, "unknown", &[]),
-            Find::Range { last, step, limit } => reply_spec(
+            FindKeys::Unknown => reply_spec(reply, "unknown", &[]),
+            FindKeys::Range { last, step, limit } => reply_spec(
                 reply,
                 "range",
                 &[("lastkey", i64::from(last)), ("keystep", step as i64), ("limit", limit as i64)],
             ),
-            Find::KeyNum { index, first, step } => reply_spec(
+            FindKeys::KeyNum { index, first, step } => reply_spec(
                 reply,
                 "keynum",
                 &[("keynumidx", index as i64), ("firstkey", first as i64), ("keystep", step as i64)],

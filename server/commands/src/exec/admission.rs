@@ -7,7 +7,7 @@ use super::refusal::{close_http, is_http};
 use super::{
     Batch, Conditions, Executor, Invocation, Outcome, Replies, SpecialAccess, foreign_indexes, queue,
 };
-use command_table::{Command, Flags, Target, table};
+use command_table::{Command, Flags, SlotTarget, table};
 use node::{Server, Service};
 use protocol::restart_wait::RestartWait;
 use protocol::{Argv, ErrorKind, ReplyError, Slot};
@@ -22,7 +22,7 @@ pub(super) struct Found {
     pub command: &'static Command,
     /// The command's flags, or those of the script that it runs.
     pub flags: Flags,
-    pub target: Target,
+    pub target: SlotTarget,
     /// Eviction could not free enough memory.
     pub is_out_of_memory: bool,
 }
@@ -32,10 +32,10 @@ impl Found {
     fn new(scripts: &Scripts, command: &'static Command, invocation: &Invocation<'_>) -> Found {
         let argv = invocation.argv;
         let target = match command {
-            c if c.one_key_first => Target::One(invocation.slot.unwrap_or_else(|| Slot::of(argv.get(1)))),
-            c if c.spec.keys.is_empty() => Target::None,
-            c if c.has(Flags::RUNS_SCRIPT) && names_one_key(argv) => Target::One(Slot::of(argv.get(3))),
-            _ => Target::Keys,
+            c if c.one_key_first => SlotTarget::One(invocation.slot.unwrap_or_else(|| Slot::of(argv.get(1)))),
+            c if c.spec.keys.is_empty() => SlotTarget::None,
+            c if c.has(Flags::RUNS_SCRIPT) && names_one_key(argv) => SlotTarget::One(Slot::of(argv.get(3))),
+            _ => SlotTarget::Keys,
         };
         let flags = match command.has(Flags::RUNS_SCRIPT) {
             true => checks::effective_flags(scripts, command, argv),
@@ -48,7 +48,7 @@ impl Found {
     #[inline]
     fn shows_keys(&self) -> bool {
         const READS_OTHERS: Flags = Flags::WALKS.union(Flags::RUNS_SCRIPT).union(Flags::RUNS_QUEUE);
-        !matches!(self.target, Target::None) || self.command.spec.flags.intersects(READS_OTHERS)
+        !matches!(self.target, SlotTarget::None) || self.command.spec.flags.intersects(READS_OTHERS)
     }
 }
 

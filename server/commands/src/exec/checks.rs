@@ -7,7 +7,7 @@ use crate::exec::route::check_unnamed_keys;
 use crate::exec::writes::{self, Refusal, Writer};
 use crate::exec::{Batch, Conditions, queue, rights};
 use acl::Context;
-use command_table::{Command, Flags, Target};
+use command_table::{Command, Flags, SlotTarget};
 use config::{Access, Identity};
 use node::Server;
 use protocol::{Argv, ReplyError, Resp};
@@ -26,7 +26,7 @@ pub(crate) struct Checked<'a> {
     /// The command's flags, or those of the script that it runs.
     pub flags: Flags,
     pub argv: Argv<'a>,
-    pub target: Target,
+    pub target: SlotTarget,
     /// The previous command was ASKING.
     pub asking: bool,
     /// Invalidation messages for evicted keys.

@@ -9,7 +9,7 @@ use super::indexes::await_indexes;
 use super::serve::{ServeContext, serve};
 use super::timer::Timer;
 use super::{Batch, Cx, LaterBatches, reply_limit};
-use command_table::{Command, DbSlot, Flags, Target, collect_places};
+use command_table::{Command, DbSlot, Flags, SlotTarget, collect_slots};
 use keyspace::hash::hash;
 use node::Server;
 use os::{Shrink, clock};
@@ -260,11 +260,11 @@ impl Executor {
         let db = session.db();
         let locked = match target {
             _ if is_exclusive => Ok(Guards::none()),
-            Target::None => Ok(Guards::none()),
-            Target::One(slot) => Guards::one(&self.server.data, (db, slot), writes),
-            Target::Keys => {
+            SlotTarget::None => Ok(Guards::none()),
+            SlotTarget::One(slot) => Guards::one(&self.server.data, (db, slot), writes),
+            SlotTarget::Keys => {
                 self.places.clear();
-                collect_places(command, argv, db, &mut self.places);
+                collect_slots(command, argv, db, &mut self.places);
                 if self.places.len() >= PREFETCHED_MIN {
                     self.prefetch(command, argv, db);
                 }

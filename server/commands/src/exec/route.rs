@@ -3,7 +3,7 @@
 use crate::exec::checks::Checked;
 use cluster::{Routing, redirect_target};
 use cluster_bus::RouteNode;
-use command_table::{Command, DatabaseSpec, DbSlot, Flags, Target};
+use command_table::{Command, DatabaseSpec, DbSlot, Flags, SlotTarget};
 use os::data_clock;
 use protocol::number::parse_i64;
 use protocol::{Argv, ErrorKind, ReplyError, Slot};
@@ -33,8 +33,8 @@ pub(crate) fn check_within(
 #[inline]
 fn check_seeing(routing: &Routing, c: &Checked<'_>, exists: Option<KeyExists<'_>>) -> Result<(), ReplyError> {
     let slot = match c.target {
-        Target::None if !c.command.has(Flags::RUNS_QUEUE) => return Ok(()),
-        Target::One(slot) => Some(slot),
+        SlotTarget::None if !c.command.has(Flags::RUNS_QUEUE) => return Ok(()),
+        SlotTarget::One(slot) => Some(slot),
         _ => one_slot(routing, c)?,
     };
     let Some(slot) = slot else { return Ok(()) };
@@ -53,7 +53,7 @@ fn one_slot(routing: &Routing, c: &Checked<'_>) -> Result<Option<Slot>, ReplyErr
         crossed |= *slot.get_or_insert(this) != this;
     };
     each_command(c, |command, argv, target| match target {
-        Target::One(slot) => add(slot),
+        SlotTarget::One(slot) => add(slot),
         // Invalid arguments contain no keys. The handler returns an error for them.
         _ => {
             let _ = command.spec.each_routed(argv, |pos| add(Slot::of(argv.get(pos))));
@@ -67,7 +67,7 @@ fn one_slot(routing: &Routing, c: &Checked<'_>) -> Result<Option<Slot>, ReplyErr
 }
 
 /// Calls `f` for the command, or for all commands of the transaction that it runs.
-fn each_command(c: &Checked<'_>, mut f: impl FnMut(&Command, Argv<'_>, Target)) {
+fn each_command(c: &Checked<'_>, mut f: impl FnMut(&Command, Argv<'_>, SlotTarget)) {
     match c.session.multi() {
         Some(multi) if c.command.has(Flags::RUNS_QUEUE) => {
             multi.queue().iter().for_each(|queued| f(queued.command, queued.argv, queued.target));

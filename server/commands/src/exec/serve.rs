@@ -5,7 +5,7 @@ use super::checks::{self, Checked};
 use super::commit::add_shown;
 use super::timer::Timer;
 use crate::exec::{Batch, Cx, rights};
-use command_table::{DbSlot, Target};
+use command_table::{DbSlot, SlotTarget};
 use node::Server;
 use os::data_clock;
 use protocol::{Reply, ReplyError, Slot};
@@ -128,8 +128,8 @@ fn check_again(cx: &mut Cx<'_>, waiter: &Waiter) -> Result<(), ReplyError> {
         flags: command.spec.flags,
         argv,
         target: match waiter.places[..] {
-            [(_, slot)] => Target::One(slot),
-            _ => Target::Keys,
+            [(_, slot)] => SlotTarget::One(slot),
+            _ => SlotTarget::Keys,
         },
         asking: cx.session.is(SessionFlags::ASKING),
         evicted: Default::default(),

@@ -1,7 +1,7 @@
 //! Blocking a client until a key is ready.
 
 use super::Cx;
-use command_table::collect_places;
+use command_table::collect_slots;
 use keyspace::side::ClientId;
 use protocol::ArgVec;
 use session::{BlockedOn, Wait, Waiter};
@@ -29,7 +29,7 @@ pub(crate) fn wait(
         }
     }
     let mut places = Vec::with_capacity(keys.len());
-    collect_places(cx.command, argv.as_argv(), db, &mut places);
+    collect_slots(cx.command, argv.as_argv(), db, &mut places);
     places.iter_mut().for_each(|(_, slot)| *slot = cx.server.data.keyspace().partitions().first_slot(*slot));
     places.sort_unstable();
     places.dedup();

@@ -5,7 +5,7 @@ use crate::exec::writes::{self, Refusal, Writer};
 use crate::exec::{Conditions, Cx, call, reply_limit, rights, route};
 use crate::scripting::sandbox::Sandbox;
 use acl::Context;
-use command_table::{Command, DbSlot, Flags, Target, collect_places, table};
+use command_table::{Command, DbSlot, Flags, SlotTarget, collect_slots, table};
 use os::{clock, identity, log};
 use protocol::{Argv, ErrorKind, Reply, ReplyError, Resp, Slot};
 use scripting::engine::{self, CallResult, Code, Host, Job, RunResult, Verdict};
@@ -340,7 +340,7 @@ impl<'r, 'c> Run<'r, 'c> {
         }
         let mut places = std::mem::take(&mut self.places);
         places.clear();
-        collect_places(command, argv, db, &mut places);
+        collect_slots(command, argv, db, &mut places);
         let result =
             self.check_routing(command, argv, &places).and_then(|()| self.lock_places(command, &places));
         self.places = places;
@@ -378,7 +378,7 @@ impl<'r, 'c> Run<'r, 'c> {
             command,
             flags: command.spec.flags,
             argv,
-            target: Target::Keys,
+            target: SlotTarget::Keys,
             // If the declared slot is being imported, the client has sent ASKING. Otherwise, the script would not run.
             asking: in_slot || self.cx.session.is(SessionFlags::ASKING),
             evicted: Default::default(),

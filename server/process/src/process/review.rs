@@ -1,7 +1,7 @@
 //! Checks whether Balas would accept another server's configuration, for `balas check-move`.
 
 use super::config_file::is_of_module;
-use command_table::{Find, Flags, table};
+use command_table::{FindKeys, Flags, table};
 use config::{PARAMS, Settings, Values, row_of};
 use std::collections::BTreeMap;
 
@@ -44,7 +44,7 @@ pub fn needs_one_slot(name: &str) -> bool {
     table().find_full(name.as_bytes()).is_some_and(|command| {
         let has_several = match command.spec.keys {
             [] => false,
-            [only] => !matches!(only.find, Find::Range { last: 0, .. }),
+            [only] => !matches!(only.find, FindKeys::Range { last: 0, .. }),
             _ => true,
         };
         has_several || command.has(Flags::RUNS_QUEUE)

@@ -1,6 +1,6 @@
 //! Determines statically which keys a script or function can access, for any arguments and data.
 
-use command_table::{Begin, Command, Find, Flags, KeyFlags, KeySpec, table};
+use command_table::{BeginSearch, Command, FindKeys, Flags, KeyFlags, KeySpec, table};
 use lua::{Argument, CommandCall};
 use protocol::number::parse_u64;
 
@@ -71,26 +71,26 @@ fn can_be(call: &CommandCall<'_>, position: usize, word: &str) -> bool {
 fn are_declared(keys: &KeySpec, call: &CommandCall<'_>) -> bool {
     match keys.begin {
         _ if keys.flags.contains(KeyFlags::NOT_KEY) => true,
-        Begin::Index(begin) => are_declared_from(begin, keys.find, call),
-        Begin::Keyword(word, from @ 0..) => {
+        BeginSearch::Index(begin) => are_declared_from(begin, keys.find, call),
+        BeginSearch::Keyword(word, from @ 0..) => {
             let found = (from as usize..call.uniform_from()).find(|&at| can_be(call, at, word));
             let is_certain = |at| matches!(Vec::from_iter(call.argument(at))[..], [Argument::Text(_)]);
             found.is_some_and(|at| is_certain(at) && are_declared_from(at + 1, keys.find, call))
         }
-        Begin::Keyword(..) | Begin::Unknown => false,
+        BeginSearch::Keyword(..) | BeginSearch::Unknown => false,
     }
 }
 
-fn are_declared_from(begin: usize, find: Find, call: &CommandCall<'_>) -> bool {
+fn are_declared_from(begin: usize, find: FindKeys, call: &CommandCall<'_>) -> bool {
     let (first, end, step) = match find {
-        Find::Range { last: last @ 0.., step, .. } => (begin, Some(begin + last as usize + 1), step),
-        Find::Range { last: -1, step, limit: limit @ 2.. } => {
+        FindKeys::Range { last: last @ 0.., step, .. } => (begin, Some(begin + last as usize + 1), step),
+        FindKeys::Range { last: -1, step, limit: limit @ 2.. } => {
             (begin, call.exact_count().map(|count| begin + count.saturating_sub(begin) / limit), step)
         }
-        Find::Range { last, step, .. } => {
+        FindKeys::Range { last, step, .. } => {
             (begin, call.exact_count().map(|count| count.saturating_add_signed(last as isize + 1)), step)
         }
-        Find::KeyNum { index, first, step } => {
+        FindKeys::KeyNum { index, first, step } => {
             let most = call.argument(begin + index).try_fold(0, |most: usize, count| match count {
                 Argument::Number(count) => Some(most.max(count as usize)),
                 Argument::Text(count) => Some(most.max(parse_u64(count)? as usize)),
@@ -98,7 +98,7 @@ fn are_declared_from(begin: usize, find: Find, call: &CommandCall<'_>) -> bool {
             });
             (begin + first, most.and_then(|most| most.checked_mul(step)?.checked_add(begin + first)), step)
         }
-        Find::Unknown => return false,
+        FindKeys::Unknown => return false,
     };
     let end = end.unwrap_or(usize::MAX).min(call.uniform_from().max(first) + step);
     (first..end).step_by(step).all(|at| call.argument(at).all(|key| key == Argument::DeclaredKey))
