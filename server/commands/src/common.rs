@@ -55,7 +55,7 @@ pub(crate) fn bounded(args: &mut Args<'_>, min: i64, max: i64) -> Result<i64, Re
 
 /// Reads how many random elements to return. If negative, an element may be returned several times.
 /// `i64::MIN` is refused, because it has no absolute value.
-pub(crate) fn draws(args: &mut Args<'_>) -> Result<i64, ReplyError> {
+pub(crate) fn random_count(args: &mut Args<'_>) -> Result<i64, ReplyError> {
     bounded(args, -i64::MAX, i64::MAX)
 }
 
@@ -124,26 +124,26 @@ pub(crate) fn deadline(timeout_ms: i64, now_ms: i64) -> Result<Option<i64>, Repl
 }
 
 /// The options of HRANDFIELD and ZRANDMEMBER.
-pub(crate) struct Draw {
+pub(crate) struct RandomOptions {
     pub count: i64,
     /// WITHVALUES or WITHSCORES.
     pub pairs: bool,
 }
 
-impl Draw {
+impl RandomOptions {
     /// Reads the options; `word` is WITHVALUES or WITHSCORES. Returns `None` if there is no count: the reply
     /// is then a single element, not an array.
-    pub(crate) fn parse(args: &mut Args<'_>, word: &str) -> Result<Option<Draw>, ReplyError> {
+    pub(crate) fn parse(args: &mut Args<'_>, word: &str) -> Result<Option<RandomOptions>, ReplyError> {
         if args.is_empty() {
             return Ok(None);
         }
-        let count = draws(args)?;
+        let count = random_count(args)?;
         let pairs = args.flag(word);
         args.finish()?;
         if pairs && !(-i64::MAX / 2..=i64::MAX / 2).contains(&count) {
             return Err(ReplyError::OUT_OF_RANGE);
         }
-        Ok(Some(Draw { count, pairs }))
+        Ok(Some(RandomOptions { count, pairs }))
     }
 
     /// Writes the array header for `len` elements. In RESP2 a pair is two elements of that array.
@@ -278,14 +278,14 @@ fn type_name<'a>(args: &mut Args<'a>, identity: Identity) -> Result<&'a [u8], Re
 }
 
 /// The elements that one call of HSCAN, SSCAN or ZSCAN has found.
-pub(crate) struct Scanned<'a> {
+pub(crate) struct ScanPage<'a> {
     options: &'a ScanOptions<'a>,
     visited: usize,
     items: usize,
     encoded: Vec<u8>,
 }
 
-impl Scanned<'_> {
+impl ScanPage<'_> {
     /// Adds a field or member if it matches the pattern. Returns whether its value or score must follow.
     #[inline]
     pub(crate) fn offer(&mut self, name: Element<'_>) -> bool {
@@ -303,15 +303,15 @@ impl Scanned<'_> {
     }
 }
 
-/// Replies to HSCAN, SSCAN or ZSCAN. `visit` passes the elements at a cursor to [`Scanned::offer`], and returns the
+/// Replies to HSCAN, SSCAN or ZSCAN. `visit` passes the elements at a cursor to [`ScanPage::offer`], and returns the
 /// next cursor.
 pub(crate) fn reply_scan(
     reply: &mut Reply<'_>,
     options: &ScanOptions<'_>,
     mut cursor: u64,
-    mut visit: impl FnMut(u64, &mut Scanned<'_>) -> u64,
+    mut visit: impl FnMut(u64, &mut ScanPage<'_>) -> u64,
 ) {
-    let mut found = Scanned { options, visited: 0, items: 0, encoded: Vec::new() };
+    let mut found = ScanPage { options, visited: 0, items: 0, encoded: Vec::new() };
     // The number of steps is limited, because a table with few elements has many empty buckets.
     for _ in 0..options.count.saturating_mul(10) {
         cursor = visit(cursor, &mut found);

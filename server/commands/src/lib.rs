@@ -26,11 +26,11 @@ pub use exec::cx::BusyServer;
 pub use exec::replay::Loader;
 pub use exec::reply_limit::note_disconnection;
 pub use exec::rights::{WrongPassword, check_password, check_permission_now};
-pub use exec::usage::Sizes;
-pub use exec::writes::{Refusal, check_now as check_writes};
-pub use exec::{Batch, Conditions, Executor, Invocation, Outcome, Replies, SpecialAccess};
+pub use exec::usage::CommandSizes;
+pub use exec::writes::{WriteRefusal, check_now as check_writes};
+pub use exec::{Batch, ServerConditions, Executor, Invocation, Outcome, Replies, SpecialAccess};
 pub use figures::Figures;
-pub use figures::declare::{Figure, Group, InInfo, InPrometheus, MetricKind, Value, View};
+pub use figures::declare::{Figure, Group, InfoExposure, PrometheusExposure, MetricKind, Value, View};
 pub use figures::values::Total;
 
 use crate::common::type_commands::TypeCommands;

@@ -2,7 +2,7 @@
 
 use crate::message::{Request, Response, text};
 use cluster::Cluster;
-use commands::{Refusal, check_writes};
+use commands::{WriteRefusal, check_writes};
 use config::Settings;
 use hyper::StatusCode;
 use node::{Cause, Server, Service, Stall, Stalls};
@@ -60,12 +60,12 @@ enum Obstacle {
     DiskFailed,
 }
 
-impl From<Refusal> for Obstacle {
-    fn from(refusal: Refusal) -> Obstacle {
+impl From<WriteRefusal> for Obstacle {
+    fn from(refusal: WriteRefusal) -> Obstacle {
         match refusal {
-            Refusal::DiskFailed => Obstacle::DiskFailed,
-            Refusal::TooFewReplicas => Obstacle::TooFewReplicas,
-            Refusal::ReadOnly => Obstacle::NoMaster,
+            WriteRefusal::DiskFailed => Obstacle::DiskFailed,
+            WriteRefusal::TooFewReplicas => Obstacle::TooFewReplicas,
+            WriteRefusal::ReadOnly => Obstacle::NoMaster,
         }
     }
 }

@@ -3,7 +3,7 @@
 //! Existing Prometheus crates choose metric names and suffixes themselves, so they cannot reproduce redis_exporter's
 //! names.
 
-use commands::{Figure, Group, InPrometheus, MetricKind, Total, Value, View};
+use commands::{Figure, Group, PrometheusExposure, MetricKind, Total, Value, View};
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::fmt::{Display, Write};
@@ -204,11 +204,11 @@ impl View for Metrics {
 
     fn figure(&mut self, figure: &'static Figure, value: Value<'_>) {
         match figure.role.prometheus {
-            InPrometheus::Metric { name, kind, divisor } => {
+            PrometheusExposure::Metric { name, kind, divisor } => {
                 self.add_metric((name, kind, divisor), figure.help, value)
             }
-            InPrometheus::Label(name) => self.add_label(name, value),
-            InPrometheus::Absent => {}
+            PrometheusExposure::Label(name) => self.add_label(name, value),
+            PrometheusExposure::Absent => {}
         }
     }
 

@@ -15,65 +15,65 @@ use std::time::Duration;
 type Handler = fn(&mut Cx<'_>, &mut Args<'_>) -> HandlerResult;
 
 /// A subcommand: its name, the minimum and maximum number of arguments, and its handler.
-struct Tool {
+struct DebugSubcommand {
     name: &'static str,
     args: (usize, usize),
     run: Handler,
 }
 
-const fn tool(name: &'static str, least: usize, most: usize, run: Handler) -> Tool {
-    Tool { name, args: (least, most), run }
+const fn subcommand(name: &'static str, least: usize, most: usize, run: Handler) -> DebugSubcommand {
+    DebugSubcommand { name, args: (least, most), run }
 }
 
 const ANY: usize = usize::MAX;
 
 /// The subcommands. They are not in the command table, because COMMAND does not list them in Redis either.
-const TOOLS: &[Tool] = &[
-    tool("AOF-FLUSH-SLEEP", 1, 1, aof_flush_sleep),
-    tool("ASSERT", 0, 0, |_, _| panic!("DEBUG ASSERT: 1 == 2")),
-    tool("CHANGE-REPL-ID", 0, 0, change_repl_id),
-    tool("CLOSE-CLUSTER-LINK-ON-PACKET-DROP", 1, 1, close_cluster_link_on_packet_drop),
-    tool("CLUSTERLINK", 3, 3, cluster_link),
-    tool("CONFIG-REWRITE-FORCE-ALL", 0, 0, config_rewrite_force_all),
-    tool("DICT-RESIZING", 1, 1, without_effect),
-    tool("DIGEST", 0, 0, dataset_digest),
-    tool("DIGEST-VALUE", 0, ANY, digest_value),
-    tool("DROP-CLUSTER-PACKET-FILTER", 1, 1, drop_cluster_packet_filter),
-    tool("ERROR", 1, 1, error),
-    tool("HELP", 0, 0, debug_help),
-    tool("HTSTATS", 1, 2, htstats),
-    tool("HTSTATS-KEY", 1, 2, htstats_key),
-    tool("JMAP", 0, 0, without_effect),
-    tool("LISTPACK", 1, 1, listpack),
-    tool("LOADAOF", 0, 0, loadaof),
-    tool("LOG", 1, 1, log),
-    tool("OBJECT", 1, 1, object),
-    tool("PANIC", 0, 0, |_, _| panic!("DEBUG PANIC")),
-    tool("PAUSE-CRON", 1, 1, pause_cron),
-    tool("POPULATE", 1, 3, populate),
-    tool("PROTOCOL", 1, 1, protocol),
-    tool("QUICKLIST", 1, 2, quicklist),
-    tool("QUICKLIST-PACKED-THRESHOLD", 1, 1, quicklist_packed_threshold),
-    tool("RELOAD", 0, ANY, reload),
-    tool("REPLICATE", 1, ANY, replicate),
-    tool("REPLYBUFFER", 2, 2, without_effect),
-    tool("SDSLEN", 1, 1, sdslen),
-    tool("SEGFAULT", 0, 0, |_, _| os::crash::by_signal(nix::sys::signal::Signal::SIGSEGV)),
-    tool("SET-ACTIVE-EXPIRE", 1, 1, set_active_expire),
-    tool("SET-DISABLE-DENY-SCRIPTS", 1, 1, set_disable_deny_scripts),
-    tool("SET-SKIP-CHECKSUM-VALIDATION", 1, 1, set_skip_checksum_validation),
-    tool("SLEEP", 1, 1, sleep),
-    tool("STRINGMATCH-LEN", 2, 2, stringmatch),
-    tool("STRUCTSIZE", 0, 0, structsize),
+const SUBCOMMANDS: &[DebugSubcommand] = &[
+    subcommand("AOF-FLUSH-SLEEP", 1, 1, aof_flush_sleep),
+    subcommand("ASSERT", 0, 0, |_, _| panic!("DEBUG ASSERT: 1 == 2")),
+    subcommand("CHANGE-REPL-ID", 0, 0, change_repl_id),
+    subcommand("CLOSE-CLUSTER-LINK-ON-PACKET-DROP", 1, 1, close_cluster_link_on_packet_drop),
+    subcommand("CLUSTERLINK", 3, 3, cluster_link),
+    subcommand("CONFIG-REWRITE-FORCE-ALL", 0, 0, config_rewrite_force_all),
+    subcommand("DICT-RESIZING", 1, 1, without_effect),
+    subcommand("DIGEST", 0, 0, dataset_digest),
+    subcommand("DIGEST-VALUE", 0, ANY, digest_value),
+    subcommand("DROP-CLUSTER-PACKET-FILTER", 1, 1, drop_cluster_packet_filter),
+    subcommand("ERROR", 1, 1, error),
+    subcommand("HELP", 0, 0, debug_help),
+    subcommand("HTSTATS", 1, 2, htstats),
+    subcommand("HTSTATS-KEY", 1, 2, htstats_key),
+    subcommand("JMAP", 0, 0, without_effect),
+    subcommand("LISTPACK", 1, 1, listpack),
+    subcommand("LOADAOF", 0, 0, loadaof),
+    subcommand("LOG", 1, 1, log),
+    subcommand("OBJECT", 1, 1, object),
+    subcommand("PANIC", 0, 0, |_, _| panic!("DEBUG PANIC")),
+    subcommand("PAUSE-CRON", 1, 1, pause_cron),
+    subcommand("POPULATE", 1, 3, populate),
+    subcommand("PROTOCOL", 1, 1, protocol),
+    subcommand("QUICKLIST", 1, 2, quicklist),
+    subcommand("QUICKLIST-PACKED-THRESHOLD", 1, 1, quicklist_packed_threshold),
+    subcommand("RELOAD", 0, ANY, reload),
+    subcommand("REPLICATE", 1, ANY, replicate),
+    subcommand("REPLYBUFFER", 2, 2, without_effect),
+    subcommand("SDSLEN", 1, 1, sdslen),
+    subcommand("SEGFAULT", 0, 0, |_, _| os::crash::by_signal(nix::sys::signal::Signal::SIGSEGV)),
+    subcommand("SET-ACTIVE-EXPIRE", 1, 1, set_active_expire),
+    subcommand("SET-DISABLE-DENY-SCRIPTS", 1, 1, set_disable_deny_scripts),
+    subcommand("SET-SKIP-CHECKSUM-VALIDATION", 1, 1, set_skip_checksum_validation),
+    subcommand("SLEEP", 1, 1, sleep),
+    subcommand("STRINGMATCH-LEN", 2, 2, stringmatch),
+    subcommand("STRUCTSIZE", 0, 0, structsize),
 ];
 
 fn debug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let name = args.bytes()?;
-    let found = TOOLS.iter().find(|tool| {
-        tool.name.as_bytes().eq_ignore_ascii_case(name) && (tool.args.0..=tool.args.1).contains(&args.left())
+    let found = SUBCOMMANDS.iter().find(|subcommand| {
+        subcommand.name.as_bytes().eq_ignore_ascii_case(name) && (subcommand.args.0..=subcommand.args.1).contains(&args.left())
     });
     match found {
-        Some(tool) => (tool.run)(cx, args),
+        Some(subcommand) => (subcommand.run)(cx, args),
         None => Err(ReplyError::subcommand_syntax(b"DEBUG", name)),
     }
 }

@@ -11,7 +11,7 @@ use text::Text;
 
 /// When a section is included in the reply. Each level also covers the cases listed before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Shown {
+enum SectionLevel {
     ByName,
     /// Included by `INFO everything`.
     WithEverything,
@@ -23,47 +23,47 @@ enum Shown {
 /// A section: the names for requesting it, when else it is shown, and the function that writes it.
 struct Section {
     names: &'static [&'static str],
-    shown: Shown,
+    shown: SectionLevel,
     title: &'static str,
     write: Write,
 }
 
 type Write = fn(&mut Text, &Source<'_>);
 
-const fn section(names: &'static [&'static str], shown: Shown, title: &'static str, write: Write) -> Section {
+const fn section(names: &'static [&'static str], shown: SectionLevel, title: &'static str, write: Write) -> Section {
     Section { names, shown, title, write }
 }
 
 #[rustfmt::skip]
 const SECTIONS: &[Section] = &[
-    section(&["server"], Shown::ByDefault, "Server", |text, source| text.show([server::Process::read(source)])),
-    section(&["clients"], Shown::ByDefault, "Clients", |text, source| text.show([clients::Clients::read(source)])),
-    section(&["memory"], Shown::ByDefault, "Memory", |text, source| text.show([memory::Memory::read(source)])),
-    section(&["persistence"], Shown::ByDefault, "Persistence", |text, source| text.show([persistence::Persistence::read(source)])),
-    section(&["stats"], Shown::ByDefault, "Stats", |text, source| text.show([stats::Stats::read(source)])),
-    section(&["replication"], Shown::ByDefault, "Replication", |text, source| text.show([replication::Replication::read(source)])),
-    section(&["cpu"], Shown::ByDefault, "CPU", |text, source| text.show([server::Cpu::read(source)])),
-    section(&["hotkeys"], Shown::WithAll, "Hotkeys", |text, source| text.show(clients::Hotkeys::of(source))),
-    section(&["modules", "module_list"], Shown::ByDefault, "Modules", |text, _| text.modules()),
-    section(&["search"], Shown::ByDefault, "Search", |text, source| text.show(search::Search::of(source))),
-    section(&["commandstats"], Shown::WithAll, "Commandstats", |text, source| text.show(commands::Calls::all(source))),
-    section(&["errorstats"], Shown::ByDefault, "Errorstats", |text, source| text.show(commands::Errors::all(source))),
-    section(&["latencystats"], Shown::WithAll, "Latencystats", |text, source| text.show(commands::Latency::all(source))),
-    section(&["cluster"], Shown::ByDefault, "Cluster", |text, source| text.show([cluster::Cluster::read(source)])),
-    section(&["migration"], Shown::ByDefault, "Migration", |text, source| text.show(migration::Migration::of(source))),
-    section(&["bus"], Shown::WithAll, "Bus", |text, source| text.show([cluster::Bus::read(source)])),
-    section(&["tls"], Shown::WithAll, "TLS", |text, source| text.show([tls::Tls::read(source)])),
-    section(&["keyspace"], Shown::ByDefault, "Keyspace", |text, source| text.show([keyspace::Keyspace::read(source)])),
-    section(&["sentinel"], Shown::ByDefault, "Sentinel", |text, source| text.show(sentinel::Sentinel::of(source))),
-    section(&["debug"], Shown::ByName, "Debug", |text, source| text.show([stats::EventLoop::read(source)])),
-    section(&["history"], Shown::ByName, "History", |text, source| text.show(history::Sample::all(source))),
-    section(&["dashboard"], Shown::ByName, "Dashboard", |text, source| text.show([history::Dashboard::read(source)])),
-    section(&["setup"], Shown::ByName, "Setup", |text, source| text.show([setup::Setup::read(source)])),
-    section(&["users"], Shown::WithEverything, "Users", |text, source| text.show(users::User::all(source))),
+    section(&["server"], SectionLevel::ByDefault, "Server", |text, source| text.show([server::Process::read(source)])),
+    section(&["clients"], SectionLevel::ByDefault, "Clients", |text, source| text.show([clients::Clients::read(source)])),
+    section(&["memory"], SectionLevel::ByDefault, "Memory", |text, source| text.show([memory::Memory::read(source)])),
+    section(&["persistence"], SectionLevel::ByDefault, "Persistence", |text, source| text.show([persistence::Persistence::read(source)])),
+    section(&["stats"], SectionLevel::ByDefault, "Stats", |text, source| text.show([stats::Stats::read(source)])),
+    section(&["replication"], SectionLevel::ByDefault, "Replication", |text, source| text.show([replication::Replication::read(source)])),
+    section(&["cpu"], SectionLevel::ByDefault, "CPU", |text, source| text.show([server::Cpu::read(source)])),
+    section(&["hotkeys"], SectionLevel::WithAll, "Hotkeys", |text, source| text.show(clients::Hotkeys::of(source))),
+    section(&["modules", "module_list"], SectionLevel::ByDefault, "Modules", |text, _| text.modules()),
+    section(&["search"], SectionLevel::ByDefault, "Search", |text, source| text.show(search::Search::of(source))),
+    section(&["commandstats"], SectionLevel::WithAll, "Commandstats", |text, source| text.show(commands::CommandCalls::all(source))),
+    section(&["errorstats"], SectionLevel::ByDefault, "Errorstats", |text, source| text.show(commands::Errors::all(source))),
+    section(&["latencystats"], SectionLevel::WithAll, "Latencystats", |text, source| text.show(commands::Latency::all(source))),
+    section(&["cluster"], SectionLevel::ByDefault, "Cluster", |text, source| text.show([cluster::Cluster::read(source)])),
+    section(&["migration"], SectionLevel::ByDefault, "Migration", |text, source| text.show(migration::Migration::of(source))),
+    section(&["bus"], SectionLevel::WithAll, "Bus", |text, source| text.show([cluster::Bus::read(source)])),
+    section(&["tls"], SectionLevel::WithAll, "TLS", |text, source| text.show([tls::Tls::read(source)])),
+    section(&["keyspace"], SectionLevel::ByDefault, "Keyspace", |text, source| text.show([keyspace::Keyspace::read(source)])),
+    section(&["sentinel"], SectionLevel::ByDefault, "Sentinel", |text, source| text.show(sentinel::Sentinel::of(source))),
+    section(&["debug"], SectionLevel::ByName, "Debug", |text, source| text.show([stats::EventLoop::read(source)])),
+    section(&["history"], SectionLevel::ByName, "History", |text, source| text.show(history::Sample::all(source))),
+    section(&["dashboard"], SectionLevel::ByName, "Dashboard", |text, source| text.show([history::Dashboard::read(source)])),
+    section(&["setup"], SectionLevel::ByName, "Setup", |text, source| text.show([setup::Setup::read(source)])),
+    section(&["users"], SectionLevel::WithEverything, "Users", |text, source| text.show(users::User::all(source))),
 ];
 
 /// The sections that a Sentinel has.
-const OF_SENTINEL: [&str; 7] = ["server", "clients", "cpu", "stats", "sentinel", "dashboard", "setup"];
+const SENTINEL_SECTIONS: [&str; 7] = ["server", "clients", "cpu", "stats", "sentinel", "dashboard", "setup"];
 
 /// Renders the requested sections, or the default sections if none are requested.
 pub(super) fn info<'a>(
@@ -73,9 +73,9 @@ pub(super) fn info<'a>(
     let requested: Vec<Vec<u8>> = requested.map(<[u8]>::to_ascii_lowercase).collect();
     let is_requested = |name: &str| requested.iter().any(|word| word == name.as_bytes());
     let least = match () {
-        () if is_requested("everything") => Some(Shown::WithEverything),
-        () if is_requested("all") => Some(Shown::WithAll),
-        () if requested.is_empty() || is_requested("default") => Some(Shown::ByDefault),
+        () if is_requested("everything") => Some(SectionLevel::WithEverything),
+        () if is_requested("all") => Some(SectionLevel::WithAll),
+        () if requested.is_empty() || is_requested("default") => Some(SectionLevel::ByDefault),
         () => None,
     };
     let is_shown = |section: &&Section| {
@@ -95,7 +95,7 @@ pub(super) fn info<'a>(
     };
     let mut text = Text::default();
     let exists = |section: &&Section| match cx.server.sentinel {
-        Some(_) => OF_SENTINEL.contains(&section.names[0]),
+        Some(_) => SENTINEL_SECTIONS.contains(&section.names[0]),
         None => {
             section.names[0] != "sentinel"
                 && (section.names[0] != "migration" || cx.server.migrations.is_some())

@@ -164,14 +164,14 @@ fn check_has_all_writes(cx: &Cx<'_>, node_id: Option<&str>) -> HandlerResult {
 /// Refuses a full sync if the replica could not load the snapshot. On NOMASTERLINK, a replica keeps its data, logs the
 /// message and retries.
 fn check_readable(cx: &Cx<'_>) -> HandlerResult {
-    let Some(said) = cx.session.replica() else { return Ok(()) };
-    let admitted = cx.server.replication.admit_full_sync(said, cx.session.peer());
+    let Some(handshake) = cx.session.replica() else { return Ok(()) };
+    let admitted = cx.server.replication.admit_full_sync(handshake, cx.session.peer());
     admitted.map_err(|why| ReplyError::new(format!("NOMASTERLINK Can't SYNC: {why}")))
 }
 
 fn full_sync(cx: &mut Cx<'_>, expects_fullresync: bool) {
     cx.server.stats.sync_full.fetch_add(1, Ordering::Relaxed);
-    let needs_length = !cx.session.replica().is_some_and(|said| said.eof);
+    let needs_length = !cx.session.replica().is_some_and(|handshake| handshake.eof);
     cx.session.ask(Request::FullSync { needs_length, expects_fullresync });
 }
 
@@ -274,17 +274,17 @@ fn check_can_sync(cx: &Cx<'_>) -> HandlerResult {
     }
     // Stale data cannot be served while a full sync is about to replace it.
     let may_be_stale = cx.server.replication.link_state() != replication::LinkState::Sync
-        && cx.session.replica().is_some_and(|said| said.snapshot_only && said.accepts_stale);
+        && cx.session.replica().is_some_and(|handshake| handshake.snapshot_only && handshake.accepts_stale);
     if cx.server.replication.is_link_down() && !may_be_stale {
         return Err(ReplyError::fixed("NOMASTERLINK Can't SYNC while not connected with my master"));
     }
-    let is_backup = |said: &ReplicaHandshake| said.snapshot_only && !said.functions_only;
+    let is_backup = |handshake: &ReplicaHandshake| handshake.snapshot_only && !handshake.functions_only;
     if cx.session.replica().is_some_and(is_backup) && cx.server.data.restore().note().is_some() {
         return Err(ReplyError::fixed(
             "RESTORING A restore is unfinished, so a backup would be missing keys. Finish it, or run 'balas restore --abandon'",
         ));
     }
-    let is_filtered = |said: &ReplicaHandshake| said.functions_only && !said.eof;
+    let is_filtered = |handshake: &ReplicaHandshake| handshake.functions_only && !handshake.eof;
     if cx.session.replica().is_some_and(is_filtered) {
         return Err(ReplyError::fixed("ERR Filtered replica requires EOF capability"));
     }

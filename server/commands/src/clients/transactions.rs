@@ -1,7 +1,7 @@
 //! MULTI, EXEC, DISCARD, WATCH and UNWATCH.
 
 use crate::common::prelude::*;
-use crate::exec::usage::{self, Sizes};
+use crate::exec::usage::{self, CommandSizes};
 use crate::exec::{call, needs_exclusive, rights};
 use acl::Context;
 use command_table::Flags;
@@ -118,7 +118,7 @@ fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
         let reply = cx.reply.out.len().saturating_sub(start) + cx.session.string_bytes_after(start);
         if reply >= cx.settings.large_command_bytes {
             // The request was recorded when it was queued.
-            usage::log_if_large(cx.server, cx.session, (command, argv), Sizes { request: 0, reply });
+            usage::log_if_large(cx.server, cx.session, (command, argv), CommandSizes { request: 0, reply });
         }
     }
     if cx.settings.counts_slots() {

@@ -117,17 +117,17 @@ impl Expiry {
 
 /// The conditions of EXPIRE, HEXPIRE and similar commands.
 #[derive(Default)]
-pub(crate) struct Conditions {
+pub(crate) struct ExpiryConditions {
     nx: bool,
     xx: bool,
     gt: bool,
     lt: bool,
 }
 
-impl Conditions {
+impl ExpiryConditions {
     /// Parses all arguments that are left.
-    pub(crate) fn parse(args: &mut Args<'_>) -> Result<Conditions, ReplyError> {
-        let mut conditions = Conditions::default();
+    pub(crate) fn parse(args: &mut Args<'_>) -> Result<ExpiryConditions, ReplyError> {
+        let mut conditions = ExpiryConditions::default();
         conditions.read(args);
         if let Some(word) = args.peek() {
             return Err(ReplyError::new([b"ERR Unsupported option ", word].concat()));

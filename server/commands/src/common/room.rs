@@ -1,4 +1,4 @@
-//! `Room` rejects values that would not fit in memory, before they are allocated. A short command can request a Bloom
+//! `MemoryCheck` rejects values that would not fit in memory, before they are allocated. A short command can request a Bloom
 //! filter of any size, or copy a value to a million places in a JSON document.
 
 use super::prelude::*;
@@ -12,16 +12,16 @@ const NO_ROOM: ReplyError = ReplyError::of(ErrorKind::Memory, "ERR Insufficient 
 const CHECKED_BYTES_MIN: u64 = 1 << 20;
 
 #[derive(Clone, Copy)]
-pub(crate) struct Room<'a> {
+pub(crate) struct MemoryCheck<'a> {
     server: &'a Server,
     /// The command comes from the master or the AOF, so `maxmemory` does not apply.
     must_obey: bool,
 }
 
-impl<'a> Room<'a> {
+impl<'a> MemoryCheck<'a> {
     #[inline]
-    pub(crate) fn of(cx: &Cx<'a>) -> Room<'a> {
-        Room { server: cx.server, must_obey: cx.session.must_obey() }
+    pub(crate) fn of(cx: &Cx<'a>) -> MemoryCheck<'a> {
+        MemoryCheck { server: cx.server, must_obey: cx.session.must_obey() }
     }
 
     /// Fails if an additional `bytes` bytes would not fit in memory.

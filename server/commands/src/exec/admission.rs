@@ -1,11 +1,11 @@
 //! Admission: finds a command and checks it, and decides whether it runs now, later or not at all.
 
-use super::checks::{self, Checked};
+use super::checks::{self, CheckContext};
 use super::commit::shows_data;
 use super::indexes::awaits_backlog;
 use super::refusal::{close_http, is_http};
 use super::{
-    Batch, Conditions, Executor, Invocation, Outcome, Replies, SpecialAccess, foreign_indexes, queue,
+    Batch, ServerConditions, Executor, Invocation, Outcome, Replies, SpecialAccess, foreign_indexes, queue,
 };
 use command_table::{Command, Flags, SlotTarget, table};
 use node::{Server, Service};
@@ -18,7 +18,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 
 /// A command that has been looked up, with the results of its pre-execution checks.
 #[derive(Clone, Copy)]
-pub(super) struct Found {
+pub(super) struct ResolvedCommand {
     pub command: &'static Command,
     /// The command's flags, or those of the script that it runs.
     pub flags: Flags,
@@ -27,9 +27,9 @@ pub(super) struct Found {
     pub is_out_of_memory: bool,
 }
 
-impl Found {
+impl ResolvedCommand {
     #[inline(always)]
-    fn new(scripts: &Scripts, command: &'static Command, invocation: &Invocation<'_>) -> Found {
+    fn new(scripts: &Scripts, command: &'static Command, invocation: &Invocation<'_>) -> ResolvedCommand {
         let argv = invocation.argv;
         let target = match command {
             c if c.one_key_first => SlotTarget::One(invocation.slot.unwrap_or_else(|| Slot::of(argv.get(1)))),
@@ -41,7 +41,7 @@ impl Found {
             true => checks::effective_flags(scripts, command, argv),
             false => command.spec.flags,
         };
-        Found { command, flags, target, is_out_of_memory: false }
+        ResolvedCommand { command, flags, target, is_out_of_memory: false }
     }
 
     /// Whether the reply can reveal the state of keys. Errors count too: ASK reveals that a key is missing.
@@ -61,7 +61,7 @@ pub(super) fn admit(
     invocation: &Invocation<'_>,
     access: &SpecialAccess<'_, '_>,
     replies: &mut Replies,
-) -> ControlFlow<Outcome, Found> {
+) -> ControlFlow<Outcome, ResolvedCommand> {
     let server = &*executor.server;
     let argv = invocation.argv;
     let out = &mut replies.bytes;
@@ -77,7 +77,7 @@ pub(super) fn admit(
         }
     };
     session.begin_command(Some(command));
-    let mut found = Found::new(&server.scripts, command, invocation);
+    let mut found = ResolvedCommand::new(&server.scripts, command, invocation);
     if batch.service != Service::Normal && is_stalled(batch, session, &found) {
         if batch.service != Service::Gone || session.is(SessionFlags::SENTINEL) {
             return Break(Outcome::Stalled);
@@ -87,7 +87,7 @@ pub(super) fn admit(
         return Break(executor.refuse(session, Some(command), &error, out));
     }
     if checks::can_fail(batch, session, command) {
-        if batch.is(Conditions::READ_ONLY) && is_misdirected(server, batch, session, &found) {
+        if batch.is(ServerConditions::READ_ONLY) && is_misdirected(server, batch, session, &found) {
             return Break(Outcome::Stalled);
         }
         match check(server, batch, session, found, argv, out) {
@@ -167,7 +167,7 @@ pub(super) fn admit(
 /// Whether a command that has passed its checks still needs memory below the limit. The writes of a script would fail, and a
 /// restore would use up its allowance.
 #[inline]
-fn needs_room(session: &Session, found: &Found, is_out_of_memory: bool) -> bool {
+fn needs_room(session: &Session, found: &ResolvedCommand, is_out_of_memory: bool) -> bool {
     is_out_of_memory && found.flags.contains(Flags::RUNS_SCRIPT) && !found.flags.contains(Flags::READONLY)
         || session.is(SessionFlags::RESTORES) && found.flags.contains(Flags::DENYOOM)
 }
@@ -216,7 +216,7 @@ fn check(
     server: &Server,
     batch: &Batch,
     session: &mut Session,
-    Found { command, flags, target, .. }: Found,
+    ResolvedCommand { command, flags, target, .. }: ResolvedCommand,
     argv: Argv<'_>,
     out: &mut Vec<u8>,
 ) -> Result<bool, ReplyError> {
@@ -227,7 +227,7 @@ fn check(
     let is_out_of_memory = Cell::default();
     let asking = session.is(SessionFlags::ASKING);
     let checked =
-        Checked { server, batch, session, command, flags, argv, target, asking, evicted, is_out_of_memory };
+        CheckContext { server, batch, session, command, flags, argv, target, asking, evicted, is_out_of_memory };
     let verdict = checks::all(&checked).map(|()| checked.is_out_of_memory.get());
     if let Some(mut evicted) = checked.evicted.take() {
         // The invalidation messages must come before the reply, because the client may have cached the
@@ -251,7 +251,7 @@ pub(super) fn trim_tracked(server: &Server, batch: &Batch, session: &mut Session
 /// Whether a command gets no answer during a [stall](node). Operators can still log in, inspect the node and
 /// repair it.
 #[cold]
-fn is_stalled(batch: &Batch, session: &Session, found: &Found) -> bool {
+fn is_stalled(batch: &Batch, session: &Session, found: &ResolvedCommand) -> bool {
     if session.is(SessionFlags::SENTINEL) {
         return true;
     }
@@ -265,18 +265,18 @@ fn is_stalled(batch: &Batch, session: &Session, found: &Found) -> bool {
 
 /// Whether a load balancer may have sent this write to a former master that cannot redirect the client.
 #[inline]
-fn is_misdirected(server: &Server, batch: &Batch, session: &Session, found: &Found) -> bool {
+fn is_misdirected(server: &Server, batch: &Batch, session: &Session, found: &ResolvedCommand) -> bool {
     !session.must_obey()
         && can_grow_log(session, found)
         && session.is(SessionFlags::AUTHENTICATED)
         && !session.is(SessionFlags::FOLLOWS_REDIRECTS)
-        && !batch.is(Conditions::CLUSTER)
+        && !batch.is(ServerConditions::CLUSTER)
         && server.replication.awaits_balancer()
 }
 
 /// Returns how a command waits for the end of a pause, if it must.
 #[cold]
-pub(super) fn pause(batch: &Batch, session: &Session, found: &Found) -> Option<Outcome> {
+pub(super) fn pause(batch: &Batch, session: &Session, found: &ResolvedCommand) -> Option<Outcome> {
     match batch.paused {
         PauseScope::Nothing => None,
         // As in Redis, the acknowledgements of replicas are read.
@@ -299,7 +299,7 @@ fn held_too_long(wait: RestartWait) -> ReplyError {
 }
 
 /// Whether a command can append to the write log.
-fn can_grow_log(session: &Session, found: &Found) -> bool {
+fn can_grow_log(session: &Session, found: &ResolvedCommand) -> bool {
     const LOGGED: Flags = Flags::WRITE.union(Flags::MAY_REPLICATE);
     // The messages of Sentinels stay out of the log during a pause.
     if session.is(SessionFlags::SENTINEL) && found.flags.contains(Flags::SENTINEL) {

@@ -15,7 +15,7 @@ use threads::Loading;
 bitflags::bitflags! {
     /// The states of the server in which it refuses some commands.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-    pub struct Conditions: u16 {
+    pub struct ServerConditions: u16 {
         const CLUSTER = 1 << 0;
         /// `maxmemory` is set, or keys may be evicted for the container's limit.
         const MEMORY_LIMIT = 1 << 1;
@@ -48,7 +48,7 @@ pub struct Batch {
     pub routing: Option<Arc<Routing>>,
     pub role_is_replica: bool,
     pub loading: Loading,
-    pub conditions: Conditions,
+    pub conditions: ServerConditions,
     /// The write log is active.
     pub logged: bool,
     /// Writes must wait, for example during a failover or CLIENT PAUSE WRITE.
@@ -79,21 +79,21 @@ impl Batch {
         let settings = server.config.settings_shared();
         let is_replica = server.data.is_replica();
         let loading = server.data.loading().get();
-        let mut conditions = Conditions::empty();
-        conditions.set(Conditions::CLUSTER, server.cluster.is_some());
+        let mut conditions = ServerConditions::empty();
+        conditions.set(ServerConditions::CLUSTER, server.cluster.is_some());
         conditions.set(
-            Conditions::MEMORY_LIMIT,
+            ServerConditions::MEMORY_LIMIT,
             settings.maxmemory_bytes > 0 || server.data.limits().ceiling_bytes().is_some(),
         );
         conditions.set(
-            Conditions::NEEDS_REPLICAS,
+            ServerConditions::NEEDS_REPLICAS,
             settings.required_replicas().max(settings.min_sync_replicas) > 0 && !is_replica,
         );
-        conditions.set(Conditions::READ_ONLY, is_replica && settings.replica_read_only);
-        conditions.set(Conditions::LOADING, loading != Loading::No);
+        conditions.set(ServerConditions::READ_ONLY, is_replica && settings.replica_read_only);
+        conditions.set(ServerConditions::LOADING, loading != Loading::No);
         let routing = server.cluster.as_ref().map(|cluster| cluster.routing());
         conditions
-            .set(Conditions::HOLDS_SLOTS, routing.as_ref().is_some_and(|routing| !routing.held.is_empty()));
+            .set(ServerConditions::HOLDS_SLOTS, routing.as_ref().is_some_and(|routing| !routing.held.is_empty()));
         let mut sees_expired = SessionFlags::MASTER | SessionFlags::AOF_REPLAY;
         sees_expired.set(SessionFlags::IMPORT_SOURCE, settings.import_mode && !is_replica);
         let mut batch = Batch {
@@ -123,7 +123,7 @@ impl Batch {
     /// Returns this batch with the current settings, for the rest of a transaction that has changed them.
     fn with_current_settings(&self, server: &Server, now_ms: i64) -> Batch {
         let Batch { settings, run_calls, reply_limit, conditions, .. } = Batch::begin(server);
-        let of_settings = Conditions::MEMORY_LIMIT | Conditions::NEEDS_REPLICAS | Conditions::READ_ONLY;
+        let of_settings = ServerConditions::MEMORY_LIMIT | ServerConditions::NEEDS_REPLICAS | ServerConditions::READ_ONLY;
         let conditions = (self.conditions - of_settings) | (conditions & of_settings);
         let access = AccessClock::new(&settings, now_ms);
         Batch { now_ms, settings, run_calls, reply_limit, conditions, access, ..self.clone() }
@@ -143,21 +143,21 @@ impl Batch {
     /// Reads the state that changes without exclusive access.
     fn update_conditions(&mut self, server: &Server) {
         let is_stale = !self.settings.replica_serve_stale_data && server.replication.is_link_down();
-        self.conditions.set(Conditions::STALE, is_stale);
-        self.conditions.set(Conditions::DISK_FAILED, server.disk.saves().refuses_writes(&self.settings));
+        self.conditions.set(ServerConditions::STALE, is_stale);
+        self.conditions.set(ServerConditions::DISK_FAILED, server.disk.saves().refuses_writes(&self.settings));
         self.update_pauses(server);
     }
 
     /// Begins a batch while a slow script is running. Most of its commands fail with BUSY.
     pub fn begin_busy(server: &Server) -> Batch {
         let mut batch = Batch::begin(server);
-        batch.conditions.insert(Conditions::BUSY);
+        batch.conditions.insert(ServerConditions::BUSY);
         batch
     }
 
     /// Whether one of these conditions holds.
     #[inline]
-    pub fn is(&self, conditions: Conditions) -> bool {
+    pub fn is(&self, conditions: ServerConditions) -> bool {
         self.conditions.intersects(conditions)
     }
 

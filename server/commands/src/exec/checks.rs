@@ -4,8 +4,8 @@
 //! match no trigger, and skip all checks with a single test of the combined triggers.
 
 use crate::exec::route::check_unnamed_keys;
-use crate::exec::writes::{self, Refusal, Writer};
-use crate::exec::{Batch, Conditions, queue, rights};
+use crate::exec::writes::{self, WriteRefusal, WriteSource};
+use crate::exec::{Batch, ServerConditions, queue, rights};
 use acl::Context;
 use command_table::{Command, Flags, SlotTarget};
 use config::{Access, Identity};
@@ -18,7 +18,7 @@ use store::Invalidations;
 use threads::Loading;
 
 /// The input of all checks.
-pub(crate) struct Checked<'a> {
+pub(crate) struct CheckContext<'a> {
     pub server: &'a Server,
     pub batch: &'a Batch,
     pub session: &'a Session,
@@ -38,7 +38,7 @@ pub(crate) struct Checked<'a> {
 /// The conditions under which a check can fail. The check runs only if at least one holds.
 #[derive(Clone, Copy)]
 struct Trigger {
-    conditions: Conditions,
+    conditions: ServerConditions,
     /// The flags in which a session differs from [`NORMAL_SESSION`].
     session: SessionFlags,
     command: Flags,
@@ -46,9 +46,9 @@ struct Trigger {
 
 const NORMAL_SESSION: SessionFlags = SessionFlags::AUTHENTICATED;
 const NEVER: Trigger =
-    Trigger { conditions: Conditions::empty(), session: SessionFlags::empty(), command: Flags::empty() };
+    Trigger { conditions: ServerConditions::empty(), session: SessionFlags::empty(), command: Flags::empty() };
 
-const fn server_is(conditions: Conditions) -> Trigger {
+const fn server_is(conditions: ServerConditions) -> Trigger {
     Trigger { conditions, ..NEVER }
 }
 
@@ -83,7 +83,7 @@ macro_rules! checks {
         const $any: Trigger = NEVER$(.or($trigger))*;
 
         #[inline(always)]
-        fn $run(c: &Checked<'_>) -> Result<(), ReplyError> {
+        fn $run(c: &CheckContext<'_>) -> Result<(), ReplyError> {
             $(if const { $trigger }.is_present(c.batch, c.session, c.command) {
                 $check(c)?;
             })*
@@ -108,20 +108,20 @@ checks! {
 
 checks! {
     fn check_routing, const ROUTING;
-    served_here if server_is(Conditions::CLUSTER);
+    served_here if server_is(ServerConditions::CLUSTER);
 }
 
 checks! {
     fn check_after_routing, const AFTER_ROUTING;
-    check_unnamed_keys if server_is(Conditions::HOLDS_SLOTS);
+    check_unnamed_keys if server_is(ServerConditions::HOLDS_SLOTS);
     not_redirected if session_differs_in(SessionFlags::FOLLOWS_REDIRECTS);
-    enough_memory if server_is(Conditions::MEMORY_LIMIT);
-    disk_healthy if server_is(Conditions::DISK_FAILED);
+    enough_memory if server_is(ServerConditions::MEMORY_LIMIT);
+    disk_healthy if server_is(ServerConditions::DISK_FAILED);
     writable if server_is(writes::CONDITIONS);
     allowed_while_subscribed if session_differs_in(SessionFlags::SUBSCRIBED);
-    allowed_while_stale if server_is(Conditions::STALE);
-    allowed_while_loading if server_is(Conditions::LOADING);
-    allowed_while_busy if server_is(Conditions::BUSY);
+    allowed_while_stale if server_is(ServerConditions::STALE);
+    allowed_while_loading if server_is(ServerConditions::LOADING);
+    allowed_while_busy if server_is(ServerConditions::BUSY);
     allowed_for_replica_or_monitor if session_differs_in(SessionFlags::REPLICA.union(SessionFlags::MONITOR));
 }
 
@@ -137,19 +137,19 @@ pub(crate) fn can_fail(batch: &Batch, session: &Session, command: &Command) -> b
 
 /// Whether the routing is the only check for a command, as for most commands in a cluster.
 #[inline]
-fn is_plain(c: &Checked<'_>) -> bool {
+fn is_plain(c: &CheckContext<'_>) -> bool {
     const OBEYED: Trigger = session_differs_in(SessionFlags::MASTER.union(SessionFlags::AOF_REPLAY));
     !const { ALL_BUT_ROUTING.or(OBEYED) }.is_present(c.batch, c.session, c.command)
 }
 
 /// Runs all checks.
 #[inline]
-pub(crate) fn all(c: &Checked<'_>) -> Result<(), ReplyError> {
+pub(crate) fn all(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     if is_plain(c) { check_routing(c) } else { check_in_order(c) }
 }
 
 #[inline(never)]
-fn check_in_order(c: &Checked<'_>) -> Result<(), ReplyError> {
+fn check_in_order(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     check_access(c)?;
     if c.session.must_obey() {
         return Ok(());
@@ -162,14 +162,14 @@ fn check_in_order(c: &Checked<'_>) -> Result<(), ReplyError> {
 /// Runs the checks whose result can have changed while a client was blocked, except for its permissions.
 /// `exists` looks up a key, because the slots of the command are locked.
 pub(crate) fn after_blocking(
-    c: &Checked<'_>,
+    c: &CheckContext<'_>,
     exists: &mut dyn FnMut(&[u8]) -> bool,
 ) -> Result<(), ReplyError> {
     if let Some(routing) = &c.batch.routing {
         crate::exec::route::check_within(routing, c, exists)?;
     }
     // Keys cannot be evicted while slots are locked, so eviction is left to the next command.
-    if c.batch.is(Conditions::MEMORY_LIMIT)
+    if c.batch.is(ServerConditions::MEMORY_LIMIT)
         && c.does(Flags::DENYOOM)
         && store::is_full(&c.server.data, &c.batch.settings)
     {
@@ -178,7 +178,7 @@ pub(crate) fn after_blocking(
     writable(c)
 }
 
-impl Checked<'_> {
+impl CheckContext<'_> {
     /// Whether the command, or one of the commands that EXEC is about to run, has this flag.
     #[inline]
     pub(crate) fn does(&self, flag: Flags) -> bool {
@@ -186,7 +186,7 @@ impl Checked<'_> {
     }
 }
 
-fn protected(c: &Checked<'_>) -> Result<(), ReplyError> {
+fn protected(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     match c.batch.settings.enable_debug {
         Access::Yes => Ok(()),
         Access::Local if c.session.is_local() => Ok(()),
@@ -195,7 +195,7 @@ fn protected(c: &Checked<'_>) -> Result<(), ReplyError> {
 }
 
 #[inline]
-fn authenticated(c: &Checked<'_>) -> Result<(), ReplyError> {
+fn authenticated(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     if c.command.has(Flags::NO_AUTH) || c.session.must_obey() {
         return Ok(());
     }
@@ -205,7 +205,7 @@ fn authenticated(c: &Checked<'_>) -> Result<(), ReplyError> {
     Err(ReplyError::NO_AUTH)
 }
 
-fn allowed_in_multi(c: &Checked<'_>) -> Result<(), ReplyError> {
+fn allowed_in_multi(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     if c.session.multi().is_some() {
         return Err(not_in_transaction(c.batch.settings.identity, c.command));
     }
@@ -222,7 +222,7 @@ pub(crate) fn not_in_transaction(identity: Identity, command: &Command) -> Reply
 }
 
 #[inline]
-fn permitted(c: &Checked<'_>) -> Result<(), ReplyError> {
+fn permitted(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     let context = if c.session.multi().is_some() { Context::Multi } else { Context::Toplevel };
     rights::check_permission(c.server, c.session, c.command, c.argv, context)
         .map_err(|(_, text)| acl::no_perm(&text))
@@ -230,7 +230,7 @@ fn permitted(c: &Checked<'_>) -> Result<(), ReplyError> {
 
 /// In a cluster, all keys must be in one slot, and this node must serve it.
 #[inline]
-fn served_here(c: &Checked<'_>) -> Result<(), ReplyError> {
+fn served_here(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     match &c.batch.routing {
         Some(routing) => crate::exec::route::check(routing, c),
         None => Ok(()),
@@ -238,10 +238,10 @@ fn served_here(c: &Checked<'_>) -> Result<(), ReplyError> {
 }
 
 /// Outside of a cluster, a replica sends a client with CLIENT CAPA REDIRECT to its master.
-fn not_redirected(c: &Checked<'_>) -> Result<(), ReplyError> {
+fn not_redirected(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     let needs_master =
         c.does(Flags::WRITE) || c.does(Flags::READONLY) && !c.session.is(SessionFlags::READONLY);
-    if !needs_master || !c.batch.role_is_replica || c.batch.is(Conditions::CLUSTER) {
+    if !needs_master || !c.batch.role_is_replica || c.batch.is(ServerConditions::CLUSTER) {
         return Ok(());
     }
     c.server.replication.master().map_or(Ok(()), |(host, port)| Err(ReplyError::redirect(&host, port)))
@@ -249,9 +249,9 @@ fn not_redirected(c: &Checked<'_>) -> Result<(), ReplyError> {
 
 /// Evicts keys if necessary. If this does not free enough memory, commands that need more fail.
 #[inline]
-fn enough_memory(c: &Checked<'_>) -> Result<(), ReplyError> {
+fn enough_memory(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     // While a slow script runs, keys must not disappear.
-    if c.batch.is(Conditions::BUSY) {
+    if c.batch.is(ServerConditions::BUSY) {
         return Ok(());
     }
     let mut evicted = Invalidations::default();
@@ -273,25 +273,25 @@ fn enough_memory(c: &Checked<'_>) -> Result<(), ReplyError> {
 }
 
 /// PING fails like a write, so that monitoring tools notice the problem.
-fn disk_healthy(c: &Checked<'_>) -> Result<(), ReplyError> {
+fn disk_healthy(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     if c.command.has(Flags::TELLS_OF_DISK) {
-        return Err(Refusal::DiskFailed.error(c.server, c.batch));
+        return Err(WriteRefusal::DiskFailed.error(c.server, c.batch));
     }
     Ok(())
 }
 
 #[inline]
-fn writable(c: &Checked<'_>) -> Result<(), ReplyError> {
+fn writable(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     if !c.does(Flags::WRITE) {
         return Ok(());
     }
-    writes::check(c.server, c.batch, c.session, Writer::Command)
+    writes::check(c.server, c.batch, c.session, WriteSource::Command)
         .map_err(|refusal| refusal.error(c.server, c.batch))
 }
 
 /// In RESP2, messages look like replies, so a subscribed client may send only a few commands.
 #[inline]
-fn allowed_while_subscribed(c: &Checked<'_>) -> Result<(), ReplyError> {
+fn allowed_while_subscribed(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     if c.session.resp() != Resp::V2 || c.command.has(Flags::WHILE_SUBSCRIBED) {
         return Ok(());
     }
@@ -302,7 +302,7 @@ fn allowed_while_subscribed(c: &Checked<'_>) -> Result<(), ReplyError> {
     )))
 }
 
-fn allowed_while_stale(c: &Checked<'_>) -> Result<(), ReplyError> {
+fn allowed_while_stale(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     if !(c.flags.contains(Flags::STALE) && queue::all_have(c.session, c.command, Flags::STALE)) {
         return Err(ReplyError::MASTER_DOWN);
     }
@@ -310,7 +310,7 @@ fn allowed_while_stale(c: &Checked<'_>) -> Result<(), ReplyError> {
 }
 
 #[inline]
-fn allowed_while_loading(c: &Checked<'_>) -> Result<(), ReplyError> {
+fn allowed_while_loading(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     let is_refused = match c.batch.loading {
         Loading::No => false,
         Loading::Alone => {
@@ -323,7 +323,7 @@ fn allowed_while_loading(c: &Checked<'_>) -> Result<(), ReplyError> {
 
 /// While a slow script runs, only a few commands of other clients are allowed.
 #[inline]
-fn allowed_while_busy(c: &Checked<'_>) -> Result<(), ReplyError> {
+fn allowed_while_busy(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     if !c.command.has(Flags::ALLOW_BUSY) {
         return Err(c.server.data.busy().refusal());
     }
@@ -332,7 +332,7 @@ fn allowed_while_busy(c: &Checked<'_>) -> Result<(), ReplyError> {
 
 /// Replicas and monitors must not access keys.
 #[inline]
-fn allowed_for_replica_or_monitor(c: &Checked<'_>) -> Result<(), ReplyError> {
+fn allowed_for_replica_or_monitor(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     const ACCESSES_KEYS: Flags = Flags::READONLY.union(Flags::WRITE).union(Flags::MAY_REPLICATE);
     if c.flags.intersects(ACCESSES_KEYS) {
         return Err(ReplyError::fixed("ERR Replica can't interact with the keyspace"));

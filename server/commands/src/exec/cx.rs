@@ -1,7 +1,7 @@
 //! The context of a command handler: the client, the locked keys, the reply, and the server.
 
 use crate::exec::timer::Timer;
-use crate::exec::{Batch, Conditions, LaterBatches};
+use crate::exec::{Batch, ServerConditions, LaterBatches};
 use command_table::Command;
 use config::Settings;
 use node::Server;
@@ -123,11 +123,11 @@ impl<'a> Cx<'a> {
 
     /// Whether the connection can send large strings directly (`Request::SendStrings`). Otherwise, they must be copied
     /// into the reply.
-    pub(crate) fn takes_strings(&self) -> bool {
+    pub(crate) fn can_send_directly(&self) -> bool {
         !self.in_transaction && self.takes_compressed_strings()
     }
 
-    /// Like [`Cx::takes_strings`], for compressed strings. An edit never has to copy them, so transactions send them, too.
+    /// Like [`Cx::can_send_directly`], for compressed strings. An edit never has to copy them, so transactions send them, too.
     pub(crate) fn takes_compressed_strings(&self) -> bool {
         const OTHERS: SessionFlags = SessionFlags::MASTER
             .union(SessionFlags::REPLICA)
@@ -136,7 +136,7 @@ impl<'a> Cx<'a> {
             .union(SessionFlags::REPLY_SKIP);
         (!self.in_transaction || self.transaction_takes_strings)
             && !self.in_script
-            && !self.batch.is(Conditions::BUSY)
+            && !self.batch.is(ServerConditions::BUSY)
             && !self.session.is_any(OTHERS)
     }
 

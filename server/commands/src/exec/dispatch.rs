@@ -1,6 +1,6 @@
 //! Runs a command that has been admitted: locks its slots, calls it, and publishes its effects.
 
-use super::admission::{Found, admit, pause, trim_tracked};
+use super::admission::{ResolvedCommand, admit, pause, trim_tracked};
 use super::batch::may_write;
 use super::call::call_in_run;
 use super::commit::hold_output;
@@ -233,12 +233,12 @@ impl Executor {
         &mut self,
         batch: &mut Batch,
         session: &mut Session,
-        found: Found,
+        found: ResolvedCommand,
         argv: Argv<'_>,
         SpecialAccess { exclusive, busy_server }: SpecialAccess<'_, '_>,
         out: &mut Vec<u8>,
     ) -> Outcome {
-        let Found { command, target, is_out_of_memory, .. } = found;
+        let ResolvedCommand { command, target, is_out_of_memory, .. } = found;
         self.timer.before(command, &self.stats);
         let writes = may_write(command);
         let (is_own, limit) = if session.is_any(reply_limit::SPECIAL) {

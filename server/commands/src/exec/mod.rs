@@ -33,7 +33,7 @@ pub(crate) mod wait;
 pub(crate) mod writes;
 
 pub(crate) use batch::LaterBatches;
-pub use batch::{Batch, Conditions};
+pub use batch::{Batch, ServerConditions};
 pub(crate) use call::call;
 pub(crate) use call::needs_exclusive;
 pub(crate) use commit::shows_data;

@@ -1,7 +1,7 @@
 //! The commands between MULTI and EXEC: queueing them, and the flags that EXEC gets from them.
 
 use super::Invocation;
-use super::admission::Found;
+use super::admission::ResolvedCommand;
 use command_table::{Command, DatabaseSpec, Flags};
 use protocol::number::parse_i64;
 use session::{Multi, Queued, Session};
@@ -20,7 +20,7 @@ pub(super) fn takes(session: &Session, command: &Command) -> bool {
 }
 
 /// Adds a command that has passed its checks to a transaction.
-pub(super) fn push(multi: &mut Multi, found: &Found, invocation: &Invocation<'_>, databases: usize) {
+pub(super) fn push(multi: &mut Multi, found: &ResolvedCommand, invocation: &Invocation<'_>, databases: usize) {
     let command = found.command;
     let argv = invocation.argv;
     if let DatabaseSpec::Selects = command.spec.databases

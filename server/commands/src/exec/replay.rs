@@ -75,12 +75,12 @@ impl<'a, S: Storage> Loader<'a, S> {
         log::notice(&format!("DB loaded from append only file: {}", seconds_since(started)));
         let last_seal = seal.as_ref().filter(|_| is_in_last_file);
         let (end, is_cut) = self.begin(found, last_seal).map_err(LoadError::AofStart)?;
-        let seal = seal.filter(|_| end != End::Edited);
-        let quiet = seal.as_ref().filter(|_| end == End::Sealed).map(Seal::quiet);
+        let seal = seal.filter(|_| end != AofEnding::Edited);
+        let quiet = seal.as_ref().filter(|_| end == AofEnding::Sealed).map(Seal::quiet);
         Ok(Files::Aof {
             point: seal.map(|seal| seal.position.point()),
             quiet,
-            is_damaged: is_cut || end == End::Edited,
+            is_damaged: is_cut || end == AofEnding::Edited,
         })
     }
 
@@ -161,9 +161,9 @@ impl<'a, S: Storage> Loader<'a, S> {
 
     /// Opens the loaded AOF for writing. Resumes the replication history if the last file's final seal (its offset and
     /// checksum annotation) is valid. Returns how the AOF ends, and whether it was truncated.
-    fn begin(&self, found: Plan, seal: Option<&Seal>) -> io::Result<(End, bool)> {
+    fn begin(&self, found: Plan, seal: Option<&Seal>) -> io::Result<(AofEnding, bool)> {
         if self.server.config.is_check {
-            return Ok((End::Open, false));
+            return Ok((AofEnding::Open, false));
         }
         let size: u64 = found.files.iter().map(|file| file.size_bytes).sum();
         let had_base = !found.manifest.is_empty();
@@ -176,10 +176,10 @@ impl<'a, S: Storage> Loader<'a, S> {
         let end = match seal {
             Some(seal) if seal.is_valid(&writer) => {
                 self.server.data.resume_history(exclusive.proof(), &seal.position, seal.is_shared);
-                End::Sealed
+                AofEnding::Sealed
             }
-            Some(seal) if seal.shows_edit(&writer) => End::Edited,
-            _ => End::Open,
+            Some(seal) if seal.shows_edit(&writer) => AofEnding::Edited,
+            _ => AofEnding::Open,
         };
         let is_cut = SyncMark::shows_cut(&self.settings, &writer);
         self.record_json_rules(exclusive.proof(), &mut writer)?;
@@ -338,7 +338,7 @@ impl<'a, S: Storage> Loader<'a, S> {
                     None => LoadError::UnknownCommand { file: file.name.clone(), name },
                 });
             }
-            if self.server.config.is_check && table().resolve(argv).is_some_and(acts_outside) {
+            if self.server.config.is_check && table().resolve(argv).is_some_and(has_external_effects) {
                 let name = String::from_utf8_lossy(argv.name()).into_owned();
                 return Err(LoadError::NotRehearsed { file: file.name.clone(), name });
             }
@@ -420,7 +420,7 @@ impl<'a, S: Storage> Loader<'a, S> {
 }
 
 /// Whether a command can change files or reach other processes. No server logs one, but an AOF can be edited.
-fn acts_outside(command: &Command) -> bool {
+fn has_external_effects(command: &Command) -> bool {
     let is_admin =
         command.has(Flags::ADMIN) && !command.spec.flags.intersects(Flags::CHANGES_NOTHING | Flags::WRITE);
     is_admin && command.full_name != "cluster|syncslots" || command.full_name == "migrate"
@@ -501,7 +501,7 @@ fn seconds_since(started: Instant) -> String {
 
 /// How an AOF ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum End {
+enum AofEnding {
     Sealed,
     /// The AOF ends with a seal, but the bytes before it have been modified.
     Edited,

@@ -1,6 +1,6 @@
 //! Routing: decides between running a command here, a redirection and an error.
 
-use crate::exec::checks::Checked;
+use crate::exec::checks::CheckContext;
 use cluster::{Routing, redirect_target};
 use cluster_bus::RouteNode;
 use command_table::{Command, DatabaseSpec, DbSlot, Flags, SlotTarget};
@@ -17,21 +17,21 @@ type KeyExists<'a> = &'a mut dyn FnMut(&[u8]) -> bool;
 
 /// Checks that the keys of a command are in one slot, and that this node may serve it.
 #[inline]
-pub(crate) fn check(routing: &Routing, c: &Checked<'_>) -> Result<(), ReplyError> {
-    check_seeing(routing, c, None)
+pub(crate) fn check(routing: &Routing, c: &CheckContext<'_>) -> Result<(), ReplyError> {
+    check_with_lookup(routing, c, None)
 }
 
 /// Like [`check`], for a command in a script. The script has locked slots, so it must look up keys itself.
 pub(crate) fn check_within(
     routing: &Routing,
-    c: &Checked<'_>,
+    c: &CheckContext<'_>,
     exists: KeyExists<'_>,
 ) -> Result<(), ReplyError> {
-    check_seeing(routing, c, Some(exists))
+    check_with_lookup(routing, c, Some(exists))
 }
 
 #[inline]
-fn check_seeing(routing: &Routing, c: &Checked<'_>, exists: Option<KeyExists<'_>>) -> Result<(), ReplyError> {
+fn check_with_lookup(routing: &Routing, c: &CheckContext<'_>, exists: Option<KeyExists<'_>>) -> Result<(), ReplyError> {
     let slot = match c.target {
         SlotTarget::None if !c.command.has(Flags::RUNS_QUEUE) => return Ok(()),
         SlotTarget::One(slot) => Some(slot),
@@ -46,7 +46,7 @@ fn check_seeing(routing: &Routing, c: &Checked<'_>, exists: Option<KeyExists<'_>
 
 /// Returns the slot of all keys of the command or transaction. If no node serves the first key's slot, this
 /// error comes before CROSSSLOT.
-fn one_slot(routing: &Routing, c: &Checked<'_>) -> Result<Option<Slot>, ReplyError> {
+fn one_slot(routing: &Routing, c: &CheckContext<'_>) -> Result<Option<Slot>, ReplyError> {
     let mut slot = None;
     let mut crossed = false;
     let mut add = |this: Slot| {
@@ -67,7 +67,7 @@ fn one_slot(routing: &Routing, c: &Checked<'_>) -> Result<Option<Slot>, ReplyErr
 }
 
 /// Calls `f` for the command, or for all commands of the transaction that it runs.
-fn each_command(c: &Checked<'_>, mut f: impl FnMut(&Command, Argv<'_>, SlotTarget)) {
+fn each_command(c: &CheckContext<'_>, mut f: impl FnMut(&Command, Argv<'_>, SlotTarget)) {
     match c.session.multi() {
         Some(multi) if c.command.has(Flags::RUNS_QUEUE) => {
             multi.queue().iter().for_each(|queued| f(queued.command, queued.argv, queued.target));
@@ -81,7 +81,7 @@ fn each_command(c: &Checked<'_>, mut f: impl FnMut(&Command, Argv<'_>, SlotTarge
 #[cold]
 fn decide(
     routing: &Routing,
-    c: &Checked<'_>,
+    c: &CheckContext<'_>,
     slot: Slot,
     exists: Option<KeyExists<'_>>,
 ) -> Result<(), ReplyError> {
@@ -108,10 +108,10 @@ fn decide(
     }
     if let Some(target) = migrating_to {
         return match count_keys(c, slot, exists)? {
-            Count { changes_database: true, .. } => Err(ReplyError::TRY_AGAIN),
+            KeyPresence { changes_database: true, .. } => Err(ReplyError::TRY_AGAIN),
             // All keys are still here, or the command has none.
-            Count { absent: 0, .. } => Ok(()),
-            Count { present: 0, .. } => {
+            KeyPresence { absent: 0, .. } => Ok(()),
+            KeyPresence { present: 0, .. } => {
                 Err(redirect(c, target, |host, port| ReplyError::ask(slot, host, port)))
             }
             _ => Err(ReplyError::TRY_AGAIN),
@@ -129,7 +129,7 @@ fn decide(
 }
 
 /// While slots are being handed over, also delays commands that can change keys without naming them.
-pub(crate) fn check_unnamed_keys(c: &Checked<'_>) -> Result<(), ReplyError> {
+pub(crate) fn check_unnamed_keys(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     let mut reaches_any = false;
     each_command(c, |command, argv, _| {
         let mut has_keys = false;
@@ -140,14 +140,14 @@ pub(crate) fn check_unnamed_keys(c: &Checked<'_>) -> Result<(), ReplyError> {
 }
 
 /// Whether the command, or one in the transaction that it runs, is routed by a shard channel.
-fn names_shard_channels(c: &Checked<'_>) -> bool {
+fn names_shard_channels(c: &CheckContext<'_>) -> bool {
     let mut found = false;
     each_command(c, |command, _, _| found |= command.has(Flags::PUBSUB) && !command.spec.keys.is_empty());
     found
 }
 
 /// Returns an error if the command may not run while the cluster is down.
-fn served_when_down(c: &Checked<'_>) -> Result<(), ReplyError> {
+fn served_when_down(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     let settings = &c.batch.settings;
     let (is_allowed, reads_only) = match names_shard_channels(c) {
         true => (settings.cluster_allow_pubsubshard_when_down, true),
@@ -161,7 +161,7 @@ fn served_when_down(c: &Checked<'_>) -> Result<(), ReplyError> {
 }
 
 /// Appends what this node is waiting for to `error`, if it has not served requests since startup.
-fn with_cause(c: &Checked<'_>, error: ReplyError) -> ReplyError {
+fn with_cause(c: &CheckContext<'_>, error: ReplyError) -> ReplyError {
     let Some(wait) = c.batch.routing.as_ref().and_then(|routing| routing.restart_wait) else { return error };
     let cause = format!(": this node {}. 'balas cluster check' shows what to do", wait.cause());
     ReplyError::new([error.as_bytes(), cause.as_bytes()].concat())
@@ -170,7 +170,7 @@ fn with_cause(c: &Checked<'_>, error: ReplyError) -> ReplyError {
 /// How many of a command's keys are present on this node, and how many are absent. `are_several` is true if there are
 /// at least two distinct keys.
 #[derive(Default)]
-struct Count {
+struct KeyPresence {
     present: usize,
     absent: usize,
     are_several: bool,
@@ -179,14 +179,14 @@ struct Count {
 }
 
 /// Counts the keys of a command. Shard channels are not counted, because they move only together with their slot.
-fn count_keys(c: &Checked<'_>, slot: Slot, mut exists: Option<KeyExists<'_>>) -> Result<Count, ReplyError> {
+fn count_keys(c: &CheckContext<'_>, slot: Slot, mut exists: Option<KeyExists<'_>>) -> Result<KeyPresence, ReplyError> {
     // After a queued SELECT, the keys are counted by EXEC.
     if !c.command.has(Flags::RUNS_QUEUE)
         && c.session.multi().is_some_and(|multi| multi.selected_db().is_some())
     {
-        return Ok(Count::default());
+        return Ok(KeyPresence::default());
     }
-    let mut count = Count::default();
+    let mut count = KeyPresence::default();
     let mut first = None;
     let mut db = c.session.db();
     let mut is_busy = false;
@@ -211,19 +211,19 @@ fn count_keys(c: &Checked<'_>, slot: Slot, mut exists: Option<KeyExists<'_>>) ->
     if is_busy { Err(c.server.data.busy().refusal()) } else { Ok(count) }
 }
 
-fn is_stored(c: &Checked<'_>, place: DbSlot, key: &[u8]) -> Result<bool, SlotBusy> {
+fn is_stored(c: &CheckContext<'_>, place: DbSlot, key: &[u8]) -> Result<bool, SlotBusy> {
     let guard = lock_slot(&c.server.data, place, false)?;
     Ok(guard.get(key).is_some_and(|entry| entry.expire_at_ms().is_none_or(|at| at > data_clock::now_ms())))
 }
 
 /// Returns the database that a command names, if it exists.
-fn other_database(c: &Checked<'_>, command: &Command, argv: Argv<'_>) -> Option<usize> {
+fn other_database(c: &CheckContext<'_>, command: &Command, argv: Argv<'_>) -> Option<usize> {
     let at = (1..argv.len()).rfind(|at| command.spec.names_database(argv, *at))?;
     let number = parse_i64(argv.get(at))?;
     usize::try_from(number).ok().filter(|db| *db < c.batch.settings.databases)
 }
 
-fn redirect(c: &Checked<'_>, to: &RouteNode, error: impl Fn(&str, u16) -> ReplyError) -> ReplyError {
+fn redirect(c: &CheckContext<'_>, to: &RouteNode, error: impl Fn(&str, u16) -> ReplyError) -> ReplyError {
     let (host, port) = redirect_target(&c.batch.settings, c.session, to);
     error(&host, port)
 }

@@ -1,7 +1,7 @@
 //! Runs the commands of blocked clients whose keys have become ready. See [`store`].
 
 use super::call;
-use super::checks::{self, Checked};
+use super::checks::{self, CheckContext};
 use super::commit::add_shown;
 use super::timer::Timer;
 use crate::exec::{Batch, Cx, rights};
@@ -27,16 +27,16 @@ pub(super) struct ServeContext<'a> {
 /// Requires: the effects of the previous command are in the log, and its slots are still locked.
 pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
     let ServeContext { server, batch, stats, mut timer } = tools;
-    let mut runs = Runs::default();
+    let mut runs = WaiterRetries::default();
     let later_batches = &super::LaterBatches::default();
     let mut free = &mut runs.first;
-    // Rebinding shortens the lifetime, so that a `Cx` can hold both `keys` and references into a `Run`.
+    // Rebinding shortens the lifetime, so that a `Cx` can hold both `keys` and references into a `WaiterRetry`.
     let mut keys = keys;
     keys.begin_writes();
     while let Some((db, key)) = keys.effects().next_ready() {
         let mut at = 0;
         while let Some(waiter) = next(server.data.waiters(), &mut keys, (db, &key), &mut at) {
-            let Run { waiter, session, out, next } = Run::push(free, waiter);
+            let WaiterRetry { waiter, session, out, next } = WaiterRetry::push(free, waiter);
             free = next;
             keys.select(db);
             keys.replace_rules(store::Rules { writes: true, ..batch.rules(session, waiter.command) });
@@ -120,7 +120,7 @@ fn check_again(cx: &mut Cx<'_>, waiter: &Waiter) -> Result<(), ReplyError> {
     if cx.batch.conditions.is_empty() {
         return Ok(());
     }
-    let checked = Checked {
+    let checked = CheckContext {
         server: cx.server,
         batch: cx.batch,
         session: cx.session,
@@ -170,27 +170,27 @@ fn next(
 /// A blocked command that is being retried, with everything that its [`Cx`] borrows. Slot guards move from one `Cx` to
 /// the next, so these values must live until all waiters are served. They form a linked list, which can grow while its
 /// elements are borrowed.
-struct Run {
+struct WaiterRetry {
     waiter: Arc<Waiter>,
     session: Session,
     out: Vec<u8>,
-    next: Option<Box<Run>>,
+    next: Option<Box<WaiterRetry>>,
 }
 
-impl Run {
-    fn push(free: &mut Option<Box<Run>>, waiter: Arc<Waiter>) -> &mut Run {
+impl WaiterRetry {
+    fn push(free: &mut Option<Box<WaiterRetry>>, waiter: Arc<Waiter>) -> &mut WaiterRetry {
         let session = waiter.session.copy_for_commands();
-        free.insert(Box::new(Run { waiter, session, out: Vec::new(), next: None }))
+        free.insert(Box::new(WaiterRetry { waiter, session, out: Vec::new(), next: None }))
     }
 }
 
 #[derive(Default)]
-struct Runs {
-    first: Option<Box<Run>>,
+struct WaiterRetries {
+    first: Option<Box<WaiterRetry>>,
 }
 
 /// Drops the list in a loop, because recursion could exhaust the stack.
-impl Drop for Runs {
+impl Drop for WaiterRetries {
     fn drop(&mut self) {
         let mut first = self.first.take();
         while let Some(mut stage) = first {

@@ -22,7 +22,7 @@ pub(super) fn run_calls(settings: &Settings, stats: &Stats) -> u32 {
 
 /// The slot to which a call's time is attributed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Owner {
+enum SlotAttribution {
     /// The call has not been [assigned](Timer::assign) yet, or slots are not counted.
     Unknown,
     NoSlot,
@@ -38,7 +38,7 @@ pub(crate) struct Timer {
     /// The command of the current run, and the number of its calls.
     run: Option<(&'static Command, u32)>,
     /// The slot attribution of each call in the current run.
-    owners: [Owner; RUN_CALLS as usize],
+    owners: [SlotAttribution; RUN_CALLS as usize],
     /// Time from runs that ended before their slot was known. It is attributed to the latest command.
     unassigned_nanos: u64,
     /// How long after `mark` the batch's cached time remains valid.
@@ -50,7 +50,7 @@ impl Timer {
         Timer {
             mark: clock::monotonic(),
             run: None,
-            owners: [Owner::Unknown; RUN_CALLS as usize],
+            owners: [SlotAttribution::Unknown; RUN_CALLS as usize],
             unassigned_nanos: 0,
             valid_nanos: 0,
         }
@@ -112,20 +112,20 @@ impl Timer {
         if self.unassigned_nanos > 0 {
             counters.nanos.add(std::mem::take(&mut self.unassigned_nanos));
         }
-        self.set_owner(Owner::Slot(slot));
+        self.set_owner(SlotAttribution::Slot(slot));
     }
 
     /// As [`Timer::assign`], for a command without a slot.
     pub(super) fn assign_to_no_slot(&mut self) {
         self.unassigned_nanos = 0;
         // A command that was refused or queued has no call of its own.
-        if self.run.is_some_and(|(_, calls)| self.owners[calls as usize - 1] == Owner::Unknown) {
-            self.set_owner(Owner::NoSlot);
+        if self.run.is_some_and(|(_, calls)| self.owners[calls as usize - 1] == SlotAttribution::Unknown) {
+            self.set_owner(SlotAttribution::NoSlot);
         }
     }
 
     #[inline]
-    fn set_owner(&mut self, owner: Owner) {
+    fn set_owner(&mut self, owner: SlotAttribution) {
         if let Some((_, calls)) = self.run {
             self.owners[(calls.wrapping_sub(1) % RUN_CALLS) as usize] = owner;
         }
@@ -137,17 +137,17 @@ impl Timer {
         // The low bits of the duration serve as a source of randomness.
         let chosen = (nanos.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as u32 % calls;
         match self.owners[chosen as usize] {
-            Owner::Unknown => self.unassigned_nanos += nanos,
-            Owner::NoSlot => {}
-            Owner::Slot(slot) => stats.slots()[slot.index()].nanos.add(nanos),
+            SlotAttribution::Unknown => self.unassigned_nanos += nanos,
+            SlotAttribution::NoSlot => {}
+            SlotAttribution::Slot(slot) => stats.slots()[slot.index()].nanos.add(nanos),
         }
-        self.owners.fill(Owner::Unknown);
+        self.owners.fill(SlotAttribution::Unknown);
     }
 
     /// Starts timing the next command from now.
     pub(crate) fn restart(&mut self) {
         if self.run.take().is_some() {
-            self.owners.fill(Owner::Unknown);
+            self.owners.fill(SlotAttribution::Unknown);
         }
         (self.mark, self.unassigned_nanos) = (clock::monotonic(), 0);
         clock::note_wait();
@@ -175,7 +175,7 @@ impl Timer {
             None => clock::note_wait(),
         }
         stats.ran(command.id, nanos, calls);
-        if self.owners[0] == Owner::Unknown {
+        if self.owners[0] == SlotAttribution::Unknown {
             self.unassigned_nanos += nanos;
         } else {
             self.assign_run(nanos, calls, stats);

@@ -15,19 +15,19 @@ const MULTI_BYTES: usize = b"*1\r\n$5\r\nMULTI\r\n".len();
 
 /// The sizes of a request and its reply, in bytes.
 #[derive(Clone, Copy)]
-pub struct Sizes {
+pub struct CommandSizes {
     pub request: usize,
     pub reply: usize,
 }
 
-impl Sizes {
+impl CommandSizes {
     #[inline]
     pub fn total(self) -> usize {
         self.request + self.reply
     }
 
     /// Adds the size of large strings that the connection sends directly, bypassing the reply buffer.
-    fn with_sent_strings(mut self, session: &Session) -> Sizes {
+    fn with_sent_strings(mut self, session: &Session) -> CommandSizes {
         if let Some(Request::SendStrings(strings)) = session.request() {
             self.reply += strings.iter().map(|(_, string)| string.range.len()).sum::<usize>();
         }
@@ -46,7 +46,7 @@ impl Executor {
         batch: &Batch,
         session: &Session,
         invocation: &Invocation<'_>,
-        sizes: Sizes,
+        sizes: CommandSizes,
         outcome: &Outcome,
     ) {
         match (outcome, invocation.slot, session.last_command()) {
@@ -67,7 +67,7 @@ impl Executor {
         batch: &Batch,
         session: &Session,
         argv: Argv<'_>,
-        sizes: Sizes,
+        sizes: CommandSizes,
         outcome: &Outcome,
     ) {
         let mut sizes = sizes.with_sent_strings(session);
@@ -99,7 +99,7 @@ impl Executor {
     /// Records a blocked command that has completed.
     pub fn record_unblocked(&self, batch: &Batch, waiter: &Waiter, reply_bytes: usize) {
         let argv = waiter.argv.as_argv();
-        let sizes = Sizes { request: command_len(argv.iter()), reply: reply_bytes };
+        let sizes = CommandSizes { request: command_len(argv.iter()), reply: reply_bytes };
         if sizes.total() >= batch.settings.large_command_bytes {
             log_if_large(&self.server, &waiter.session, (waiter.command, argv), sizes);
         }
@@ -110,7 +110,7 @@ impl Executor {
 
     /// Attributes the last command's time and traffic to `slot`, including the bytes sent to replicas.
     #[inline(always)]
-    fn count_for_slot(&mut self, slot: Slot, Sizes { request, mut reply }: Sizes) {
+    fn count_for_slot(&mut self, slot: Slot, CommandSizes { request, mut reply }: CommandSizes) {
         if let Some(bytes) = self.effects.take_appended_bytes() {
             reply += bytes * self.server.replication.replica_count();
         }
@@ -134,7 +134,7 @@ pub(crate) fn log_if_large(
     server: &Server,
     session: &Session,
     command: (&'static Command, Argv<'_>),
-    sizes: Sizes,
+    sizes: CommandSizes,
 ) {
     // CONFIG SET may have changed the limits.
     let settings = server.settings();
@@ -162,7 +162,7 @@ pub(super) fn note_keys(cx: &Cx<'_>, command: &Command, argv: Argv<'_>, start: u
     {
         return;
     }
-    let sizes = Sizes { request: command_len(argv.iter()), reply: cx.reply.out.len().saturating_sub(start) };
+    let sizes = CommandSizes { request: command_len(argv.iter()), reply: cx.reply.out.len().saturating_sub(start) };
     let bytes = sizes.with_sent_strings(cx.session).total() as u64;
     cx.server.stats.hotkeys.note(cx.real_ms(), &keys, Usage { nanos, bytes });
 }

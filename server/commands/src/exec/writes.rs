@@ -1,36 +1,36 @@
 //! Decides whether a client may write, for its commands, its blocked commands and its scripts.
 
-use super::{Batch, Conditions};
+use super::{Batch, ServerConditions};
 use node::Server;
 use protocol::ReplyError;
 use session::Session;
 
 /// The conditions under which a write can be refused.
-pub(crate) const CONDITIONS: Conditions =
-    Conditions::DISK_FAILED.union(Conditions::NEEDS_REPLICAS).union(Conditions::READ_ONLY);
+pub(crate) const CONDITIONS: ServerConditions =
+    ServerConditions::DISK_FAILED.union(ServerConditions::NEEDS_REPLICAS).union(ServerConditions::READ_ONLY);
 
 /// The source of a write. When several refusal reasons apply, Redis prioritizes them differently for scripts.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Writer {
+pub(crate) enum WriteSource {
     Command,
     Script,
 }
 
 /// The reason why a client may not write.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Refusal {
+pub enum WriteRefusal {
     DiskFailed,
     TooFewReplicas,
     ReadOnly,
 }
 
-impl Refusal {
+impl WriteRefusal {
     #[cold]
     pub fn error(self, server: &Server, batch: &Batch) -> ReplyError {
         match self {
-            Refusal::DiskFailed => server.disk.saves().write_refusal(&batch.settings),
-            Refusal::TooFewReplicas => ReplyError::NO_REPLICAS,
-            Refusal::ReadOnly => ReplyError::READ_ONLY,
+            WriteRefusal::DiskFailed => server.disk.saves().write_refusal(&batch.settings),
+            WriteRefusal::TooFewReplicas => ReplyError::NO_REPLICAS,
+            WriteRefusal::ReadOnly => ReplyError::READ_ONLY,
         }
     }
 }
@@ -41,8 +41,8 @@ pub(crate) fn check(
     server: &Server,
     batch: &Batch,
     session: &Session,
-    writer: Writer,
-) -> Result<(), Refusal> {
+    writer: WriteSource,
+) -> Result<(), WriteRefusal> {
     if !batch.is(CONDITIONS) || session.must_obey() {
         return Ok(());
     }
@@ -50,21 +50,21 @@ pub(crate) fn check(
 }
 
 /// Checks whether the server would accept a write of a client now.
-pub fn check_now(server: &Server) -> Result<(), Refusal> {
-    check_server(server, &Batch::begin(server), Writer::Command)
+pub fn check_now(server: &Server) -> Result<(), WriteRefusal> {
+    check_server(server, &Batch::begin(server), WriteSource::Command)
 }
 
 #[inline]
-fn check_server(server: &Server, batch: &Batch, writer: Writer) -> Result<(), Refusal> {
-    let is_read_only = batch.is(Conditions::READ_ONLY);
-    if batch.is(Conditions::DISK_FAILED) && !(is_read_only && writer == Writer::Script) {
-        return Err(Refusal::DiskFailed);
+fn check_server(server: &Server, batch: &Batch, writer: WriteSource) -> Result<(), WriteRefusal> {
+    let is_read_only = batch.is(ServerConditions::READ_ONLY);
+    if batch.is(ServerConditions::DISK_FAILED) && !(is_read_only && writer == WriteSource::Script) {
+        return Err(WriteRefusal::DiskFailed);
     }
-    if batch.is(Conditions::NEEDS_REPLICAS)
+    if batch.is(ServerConditions::NEEDS_REPLICAS)
         && (server.replication.good_replicas() < batch.settings.required_replicas()
             || server.data.commits().lacks_replicas())
     {
-        return Err(Refusal::TooFewReplicas);
+        return Err(WriteRefusal::TooFewReplicas);
     }
-    if is_read_only { Err(Refusal::ReadOnly) } else { Ok(()) }
+    if is_read_only { Err(WriteRefusal::ReadOnly) } else { Ok(()) }
 }

@@ -9,7 +9,7 @@ use stats::{Distribution, LogKind};
 use std::collections::BTreeMap;
 
 figures! {
-    pub struct Calls(command: &'static Command, counts: [u64; 4]) with {
+    pub struct CommandCalls(command: &'static Command, counts: [u64; 4]) with {
         let [count, nanos, rejected, failed] = counts;
     } {
         cmd: &'static str = &command.full_name => label("cmd").names_line("cmdstat_");
@@ -92,12 +92,12 @@ figures! {
     }
 }
 
-impl Calls {
+impl CommandCalls {
     /// Returns the commands that were called.
-    pub fn all(source: &Source<'_>) -> Vec<Calls> {
+    pub fn all(source: &Source<'_>) -> Vec<CommandCalls> {
         let of_command = |command: &'static Command| {
             let counts @ [calls, _, rejected, failed] = source.server.stats.command(command.id);
-            (calls + rejected + failed > 0).then(|| Calls::read(command, counts))
+            (calls + rejected + failed > 0).then(|| CommandCalls::read(command, counts))
         };
         table().each().filter_map(of_command).collect()
     }

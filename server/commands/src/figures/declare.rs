@@ -47,7 +47,7 @@ macro_rules! figures {
                     name: stringify!($name),
                     help: concat!($($help),*),
                     role: role[role.len() - 1],
-                    members: <$type as Shown>::MEMBERS,
+                    members: <$type as RowValue>::MEMBERS,
                 }
             }),*];
 
@@ -57,7 +57,7 @@ macro_rules! figures {
                 $(
                     let figure = figures.next().expect("one figure for each row");
                     if view.wants(figure) {
-                        $crate::figures::declare::Shown::show_as(&self.$name, figure, view);
+                        $crate::figures::declare::RowValue::show_as(&self.$name, figure, view);
                     }
                 )*
                 view.end_group();
@@ -70,22 +70,22 @@ macro_rules! figures {
 pub struct Figure {
     pub name: &'static str,
     pub help: &'static str,
-    pub role: Role,
+    pub role: Exposure,
     /// The rows of the nested group, if this row is a group.
     pub members: &'static [Figure],
 }
 
 /// How a metric is exposed in INFO and to Prometheus.
 #[derive(Clone, Copy)]
-pub struct Role {
-    pub info: InInfo,
-    pub prometheus: InPrometheus,
+pub struct Exposure {
+    pub info: InfoExposure,
+    pub prometheus: PrometheusExposure,
     /// The row is a list whose length clients can increase without limit.
     pub is_unbounded: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum InInfo {
+pub enum InfoExposure {
     Field,
     /// A field with an explicit name, for names that cannot be used as a row identifier.
     Named(&'static str),
@@ -98,7 +98,7 @@ pub enum InInfo {
 }
 
 #[derive(Clone, Copy)]
-pub enum InPrometheus {
+pub enum PrometheusExposure {
     /// Exported as the row's value divided by `divisor`.
     Metric {
         name: &'static str,
@@ -131,50 +131,50 @@ impl MetricKind {
 }
 
 /// An INFO field that is not exported to Prometheus. This is the default for a row.
-pub(crate) const fn plain() -> Role {
-    Role { info: InInfo::Field, prometheus: InPrometheus::Absent, is_unbounded: false }
+pub(crate) const fn plain() -> Exposure {
+    Exposure { info: InfoExposure::Field, prometheus: PrometheusExposure::Absent, is_unbounded: false }
 }
 
-pub(crate) const fn unbounded() -> Role {
-    Role { is_unbounded: true, ..plain() }
+pub(crate) const fn unbounded() -> Exposure {
+    Exposure { is_unbounded: true, ..plain() }
 }
 
-pub(crate) const fn metric(name: &'static str, kind: MetricKind) -> Role {
-    Role { prometheus: InPrometheus::Metric { name, kind, divisor: 1.0 }, ..plain() }
+pub(crate) const fn metric(name: &'static str, kind: MetricKind) -> Exposure {
+    Exposure { prometheus: PrometheusExposure::Metric { name, kind, divisor: 1.0 }, ..plain() }
 }
 
-pub(crate) const fn gauge(name: &'static str) -> Role {
+pub(crate) const fn gauge(name: &'static str) -> Exposure {
     metric(name, MetricKind::Gauge)
 }
 
-pub(crate) const fn counter(name: &'static str) -> Role {
+pub(crate) const fn counter(name: &'static str) -> Exposure {
     metric(name, MetricKind::Counter)
 }
 
-pub(crate) const fn label(name: &'static str) -> Role {
-    Role { prometheus: InPrometheus::Label(name), ..plain() }
+pub(crate) const fn label(name: &'static str) -> Exposure {
+    Exposure { prometheus: PrometheusExposure::Label(name), ..plain() }
 }
 
-impl Role {
+impl Exposure {
     /// Converts the unit for Prometheus: 1e6 turns microseconds into seconds.
-    pub const fn divided_by(self, divisor: f64) -> Role {
-        let InPrometheus::Metric { name, kind, .. } = self.prometheus else {
+    pub const fn divided_by(self, divisor: f64) -> Exposure {
+        let PrometheusExposure::Metric { name, kind, .. } = self.prometheus else {
             panic!("only metrics have a unit")
         };
-        Role { prometheus: InPrometheus::Metric { name, kind, divisor }, ..self }
+        Exposure { prometheus: PrometheusExposure::Metric { name, kind, divisor }, ..self }
     }
 
-    /// See [`InInfo::Line`].
-    pub const fn names_line(self, prefix: &'static str) -> Role {
-        Role { info: InInfo::Line { prefix }, ..self }
+    /// See [`InfoExposure::Line`].
+    pub const fn names_line(self, prefix: &'static str) -> Exposure {
+        Exposure { info: InfoExposure::Line { prefix }, ..self }
     }
 
-    pub const fn named(self, name: &'static str) -> Role {
-        Role { info: InInfo::Named(name), ..self }
+    pub const fn named(self, name: &'static str) -> Exposure {
+        Exposure { info: InfoExposure::Named(name), ..self }
     }
 
-    pub const fn not_in_info(self) -> Role {
-        Role { info: InInfo::Absent, ..self }
+    pub const fn not_in_info(self) -> Exposure {
+        Exposure { info: InfoExposure::Absent, ..self }
     }
 }
 
@@ -219,14 +219,14 @@ pub trait Group {
 }
 
 /// A type that can be the value of a row.
-pub(crate) trait Shown {
+pub(crate) trait RowValue {
     /// See [`Figure::members`].
     const MEMBERS: &[Figure] = &[];
 
     fn show_as(&self, figure: &'static Figure, view: &mut dyn View);
 }
 
-impl<T: Group> Shown for T {
+impl<T: Group> RowValue for T {
     const MEMBERS: &'static [Figure] = T::FIGURES;
 
     fn show_as(&self, _: &'static Figure, view: &mut dyn View) {
@@ -234,7 +234,7 @@ impl<T: Group> Shown for T {
     }
 }
 
-impl<T: Shown> Shown for Option<T> {
+impl<T: RowValue> RowValue for Option<T> {
     const MEMBERS: &'static [Figure] = T::MEMBERS;
 
     fn show_as(&self, figure: &'static Figure, view: &mut dyn View) {
@@ -244,7 +244,7 @@ impl<T: Shown> Shown for Option<T> {
     }
 }
 
-impl<T: Shown> Shown for Vec<T> {
+impl<T: RowValue> RowValue for Vec<T> {
     const MEMBERS: &'static [Figure] = T::MEMBERS;
 
     fn show_as(&self, figure: &'static Figure, view: &mut dyn View) {

@@ -19,10 +19,10 @@ figures! {
         /// How long the last outgoing migration paused commands for its slots.
         slot_migration_last_hold_us: u64 = totals.last_hold_micros
             => gauge("balas_slot_migration_last_hold_seconds").divided_by(1e6);
-        jobs: Vec<Running> = running.iter().enumerate().map(|(index, job)| Running::read(source, index, job)).collect();
+        jobs: Vec<RunningMigration> = running.iter().enumerate().map(|(index, job)| RunningMigration::read(source, index, job)).collect();
     }
 
-    pub struct Running(source: &Source<'_>, index: usize, job: &Job) {
+    pub struct RunningMigration(source: &Source<'_>, index: usize, job: &Job) {
         #[serde(skip)]
         number: usize = index => plain().names_line("slot_migration");
         name: String = job.name().to_string();

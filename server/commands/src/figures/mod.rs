@@ -87,7 +87,7 @@ figures! {
         /// Hot keys
         hotkeys: Option<clients::Hotkeys> = clients::Hotkeys::of(source);
         /// Commands
-        commandstats: Vec<commands::Calls> = commands::Calls::all(source);
+        commandstats: Vec<commands::CommandCalls> = commands::CommandCalls::all(source);
         /// Errors
         errorstats: Vec<commands::Errors> = commands::Errors::all(source);
         /// Running times

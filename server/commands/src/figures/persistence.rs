@@ -99,7 +99,7 @@ figures! {
         #[serde(flatten)]
         append_only_file: Option<Aof> = aof_enabled.then(|| Aof::read(source));
         #[serde(flatten)]
-        load: Option<Load> = (source.loading != Loading::No).then(|| Load::read(source));
+        load: Option<LoadProgress> = (source.loading != Loading::No).then(|| LoadProgress::read(source));
     }
 
     pub struct Aof(source: &Source<'_>) with {
@@ -120,7 +120,7 @@ figures! {
     }
 
     /// How much of the dataset has been loaded.
-    pub struct Load(source: &Source<'_>) with {
+    pub struct LoadProgress(source: &Source<'_>) with {
         let progress = source.server.disk.saves().loading();
         let began_ms = progress.began_ms();
         let loaded = progress.loaded_bytes();

@@ -29,7 +29,7 @@ figures! {
     } {
         role: &'static str = if address.is_some() { "slave" } else { "master" };
         #[serde(flatten)]
-        as_replica: Option<AsReplica> = address.map(|address| AsReplica::read(source, address));
+        as_replica: Option<ReplicaStatus> = address.map(|address| ReplicaStatus::read(source, address));
         /// Replicas that are connected to this node.
         connected_slaves: usize = connected.len() => gauge("redis_connected_slaves");
         /// Replicas that count toward min-replicas-to-write.
@@ -86,7 +86,7 @@ figures! {
     }
 
     /// The metrics that only a replica has.
-    pub struct AsReplica(source: &Source<'_>, address: (String, u16)) with {
+    pub struct ReplicaStatus(source: &Source<'_>, address: (String, u16)) with {
         let Source { server, settings, .. } = source;
         let replication = &server.replication;
         let failure = server.replication.failure();

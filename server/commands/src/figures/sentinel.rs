@@ -38,10 +38,10 @@ figures! {
         /// Sentinels monitoring a master, including this one.
         sentinels: usize = master.sentinels => gauge("redis_sentinel_master_sentinels");
         #[serde(flatten)]
-        details: Details = Details::read(master) => plain().not_in_info();
+        details: MasterDetails = MasterDetails::read(master) => plain().not_in_info();
     }
 
-    pub struct Details(master: &MasterSummary) {
+    pub struct MasterDetails(master: &MasterSummary) {
         /// Reachable replicas of a master.
         ok_slaves: usize = master.usable_replicas => gauge("redis_sentinel_master_ok_slaves");
         /// Reachable Sentinels monitoring a master, including this one.

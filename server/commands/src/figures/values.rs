@@ -1,15 +1,15 @@
 //! The value types of metrics.
 
-use super::declare::{Figure, Shown, Value, View};
+use super::declare::{Figure, RowValue, Value, View};
 use config::text_of;
 use os::breaks_line;
 use serde::Serialize;
 use std::fmt::{self, Display};
 
-/// Implements [`Shown`] for types, with an expression that converts `$this` to a [`Value`].
+/// Implements [`RowValue`] for types, with an expression that converts `$this` to a [`Value`].
 macro_rules! shown {
     ($($type:ty),* => |$this:ident| $value:expr) => {$(
-        impl Shown for $type {
+        impl RowValue for $type {
             fn show_as(&self, figure: &'static Figure, view: &mut dyn View) {
                 let $this = self;
                 view.figure(figure, $value);
@@ -31,7 +31,7 @@ shown!(Histogram => |histogram| Value::Histogram(histogram));
 #[derive(Clone, Copy, Serialize)]
 pub struct Decimal<const DECIMALS: usize>(pub f64);
 
-impl<const DECIMALS: usize> Shown for Decimal<DECIMALS> {
+impl<const DECIMALS: usize> RowValue for Decimal<DECIMALS> {
     fn show_as(&self, figure: &'static Figure, view: &mut dyn View) {
         view.figure(figure, Value::Decimal { number: self.0, decimals: DECIMALS });
     }

@@ -1,6 +1,6 @@
 //! Commands that set, return or remove the expiry of a key.
 
-use crate::common::expiry::{Conditions, expire_now, is_past};
+use crate::common::expiry::{ExpiryConditions, expire_now, is_past};
 use crate::common::prelude::*;
 
 /// Converts a time in seconds or milliseconds, counted from `base_ms`, to an absolute time.
@@ -14,7 +14,7 @@ fn absolute(time: i64, in_seconds: bool, base_ms: i64, name: &str) -> Result<i64
 fn set_expiry(cx: &mut Cx<'_>, args: &mut Args<'_>, in_seconds: bool, relative: bool) -> HandlerResult {
     let (key, time) = (args.key()?, args.bytes()?);
     let options = args.position();
-    let conditions = Conditions::parse(args)?;
+    let conditions = ExpiryConditions::parse(args)?;
     let time = protocol::number::parse_i64(time).ok_or(ReplyError::NOT_INTEGER)?;
     let base_ms = if relative { cx.now_ms } else { 0 };
     let at_ms = absolute(time, in_seconds, base_ms, cx.name())?;

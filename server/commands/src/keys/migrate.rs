@@ -1,6 +1,6 @@
 //! DUMP, RESTORE and MIGRATE.
 
-use super::payload::{self, Portable};
+use super::payload::{self, PortablePayload};
 use crate::common::expiry::is_past;
 use crate::common::portable::log_contents;
 use crate::common::prelude::*;
@@ -25,7 +25,7 @@ const VERY_LATE_MS: i64 = i64::MAX / 2;
 
 /// The RDB dialects to try, in order, for a value that not all servers can read. The target's version is unknown, so
 /// MIGRATE retries until one is accepted.
-const GUESSES: [Dialect; 3] = [Dialect::Redis88, Dialect::Redis74, Dialect::Valkey9];
+const CANDIDATE_DIALECTS: [Dialect; 3] = [Dialect::Redis88, Dialect::Redis74, Dialect::Valkey9];
 
 fn dump_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let compress = cx.settings.rdb_compression;
@@ -119,7 +119,7 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     entry.set_access(o.usage.access(cx.settings.maxmemory_policy, cx.now_ms));
     let logs_contents = cx.keys.is_logged() && depends_on_reader(&entry.value());
     let portable = (cx.keys.is_logged() && !logs_contents)
-        .then(|| Portable::of(payload, &entry, cx.settings.rdb_compression))
+        .then(|| PortablePayload::of(payload, &entry, cx.settings.rdb_compression))
         .flatten();
     let new_type = entry.type_of();
     cx.keys.insert_entry(cx.session.db(), entry);
@@ -133,7 +133,7 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             words[2] = at.as_bytes();
             words.push(b"ABSTTL");
         }
-        words[3] = portable.as_ref().map_or(payload, Portable::payload);
+        words[3] = portable.as_ref().map_or(payload, PortablePayload::payload);
         cx.keys.effects().rewrite(cx.session.db(), &words);
         if let Some(portable) = &portable {
         portable.log_rest(cx, key);
@@ -155,7 +155,7 @@ pub(crate) fn cached_connections() -> usize {
 /// What is known about the target of a MIGRATE.
 struct Target {
     db: Option<i64>,
-    /// The dialect that the target is assumed to read. It has rejected the earlier entries of [`GUESSES`].
+    /// The dialect that the target is assumed to read. It has rejected the earlier entries of [`CANDIDATE_DIALECTS`].
     dialect: Dialect,
     /// The dialect according to the target's INFO. It is queried only if a wrong guess could crash the target.
     reported: Option<Dialect>,
@@ -321,7 +321,7 @@ fn exchange<'a>(
                 is_ready = false;
             }
         }
-        let next = GUESSES.into_iter().skip_while(|&guess| guess != target.dialect).nth(1);
+        let next = CANDIDATE_DIALECTS.into_iter().skip_while(|&guess| guess != target.dialect).nth(1);
         for (key, feature) in sent {
             let line = peer.line().map_err(|_| "reading")?;
             match line.strip_prefix('-') {
@@ -378,7 +378,7 @@ fn migrate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             _ => "IOERR error or timeout connecting to the client",
         })
     })?;
-    transfer(cx, &migration, (socket, Target { db: None, dialect: GUESSES[0], reported: None }), &name)
+    transfer(cx, &migration, (socket, Target { db: None, dialect: CANDIDATE_DIALECTS[0], reported: None }), &name)
         .unwrap_or_else(|direction| {
             Err(ReplyError::new(format!("IOERR error or timeout {direction} to target instance")))
         })

@@ -1,7 +1,7 @@
 //! The payload of RESTORE: decodes it in any dialect, and logs it in one that all replicas can read.
 
 use crate::common::prelude::*;
-use crate::common::room::Room;
+use crate::common::room::MemoryCheck;
 use crate::common::type_commands::TypeCommands;
 use config::VersionCheck;
 use keyspace::{with_type, with_value};
@@ -10,7 +10,7 @@ use persistence::{Dialect, Feature};
 use std::sync::atomic::Ordering;
 
 pub(super) fn decode(cx: &Cx<'_>, key: &[u8], payload: &[u8]) -> Result<Value, ReplyError> {
-    Room::of(cx).check(rdb::expanded_bytes(payload))?;
+    MemoryCheck::of(cx).check(rdb::expanded_bytes(payload))?;
     let unverified = cx.server.config.switches.skip_checksums.load(Ordering::Relaxed);
     let restore = if unverified { rdb::restore_unverified } else { rdb::restore };
     let is_relaxed = cx.settings.rdb_version_check == VersionCheck::Relaxed;
@@ -32,7 +32,7 @@ pub(super) fn decode(cx: &Cx<'_>, key: &[u8], payload: &[u8]) -> Result<Value, R
 pub(super) fn separate(cx: &Cx<'_>, key: &[u8], copy: &Entry) -> Option<Entry> {
     let shared = copy.object_arc().filter(|_| cx.settings.maxmemory_bytes > 0)?;
     // A client's COPY has already passed the normal OOM check, so it may exceed `maxmemory`.
-    match Room::of(cx).for_copies(2 * copy.memory_bytes() as u64) {
+    match MemoryCheck::of(cx).for_copies(2 * copy.memory_bytes() as u64) {
         Ok(true) => {}
         Err(error) if error == ReplyError::OOM => {}
         Ok(false) | Err(_) => return None,
@@ -49,14 +49,14 @@ pub(super) fn separate(cx: &Cx<'_>, key: &[u8], copy: &Entry) -> Option<Entry> {
 }
 
 /// A RESTORE payload that both Redis and Valkey can read.
-pub(super) struct Portable {
+pub(super) struct PortablePayload {
     payload: Vec<u8>,
     of: Type,
 }
 
-impl Portable {
+impl PortablePayload {
     /// Re-encodes the value restored from `payload`. Returns `None` if Redis and Valkey can both read the original.
-    pub(super) fn of(payload: &[u8], entry: &Entry, compress: bool) -> Option<Portable> {
+    pub(super) fn of(payload: &[u8], entry: &Entry, compress: bool) -> Option<PortablePayload> {
         let value = entry.value();
         if Feature::of(&value).is_none()
             && rdb::version_of(payload).is_some_and(|dialect| dialect.fork().is_none())
@@ -67,7 +67,7 @@ impl Portable {
         let own =
             value.object().and_then(|object| with_value!(object, value => value.portable_payload(compress)));
         let payload = own.unwrap_or_else(|| rdb::dump_as(value, Dialect::Redis70, compress));
-        Some(Portable { payload, of: entry.type_of() })
+        Some(PortablePayload { payload, of: entry.type_of() })
     }
 
     pub(super) fn payload(&self) -> &[u8] {

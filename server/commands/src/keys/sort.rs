@@ -4,7 +4,7 @@
 
 use crate::common::portable::{is_unusual_number, log_contents};
 use crate::common::prelude::*;
-use crate::common::room::Room;
+use crate::common::room::MemoryCheck;
 use crate::common::store_result;
 use acl::User;
 use command_table::KeyFlags;
@@ -145,7 +145,7 @@ impl<'a> Pattern<'a> {
     }
 
     /// Prefetches the keys for a group of elements starting at index `first`. Must be called for each index in order.
-    fn prefetch(&self, cx: &Cx<'_>, elements: &Texts, first: usize) {
+    fn prefetch(&self, cx: &Cx<'_>, elements: &PackedStrings, first: usize) {
         const TOGETHER: usize = 32;
         let Pattern::Key { before, after, .. } = self else { return };
         let Some(db) = cx.server.data.keyspace().db(cx.keys.db()).filter(|_| first.is_multiple_of(TOGETHER))
@@ -203,28 +203,28 @@ impl<'a> Pattern<'a> {
 
 /// A list of byte strings in a single buffer.
 #[derive(Default)]
-struct Texts {
+struct PackedStrings {
     bytes: Vec<u8>,
     ends: Vec<usize>,
     /// Maps the index of each deduplicated string, which is stored as empty, to the index of its first occurrence.
     repeats: HashMap<usize, usize>,
 }
 
-impl Texts {
+impl PackedStrings {
     fn push(&mut self, text: &[u8]) {
         self.bytes.extend_from_slice(text);
         self.ends.push(self.bytes.len());
     }
 
-    fn of<'e>(elements: impl Iterator<Item = Element<'e>>) -> Texts {
-        let mut texts = Texts::default();
+    fn of<'e>(elements: impl Iterator<Item = Element<'e>>) -> PackedStrings {
+        let mut texts = PackedStrings::default();
         let mut buffer = itoa::Buffer::new();
         elements.for_each(|element| texts.push(element.text(&mut buffer)));
         texts
     }
 
-    fn of_list(list: &ListValue, indices: Range<usize>, from: End) -> Texts {
-        let mut texts = Texts::default();
+    fn of_list(list: &ListValue, indices: Range<usize>, from: End) -> PackedStrings {
+        let mut texts = PackedStrings::default();
         list.visit(indices, from, |element| texts.push(element.text(&mut itoa::Buffer::new())));
         texts
     }
@@ -244,36 +244,36 @@ impl Texts {
 
 /// Returns the elements of the value at `key`. If a list or a sorted set is not to be sorted, returns only
 /// the wanted elements, in reverse order for DESC.
-fn elements(cx: &mut Cx<'_>, key: &[u8], options: &Options<'_>) -> Result<Texts, ReplyError> {
+fn elements(cx: &mut Cx<'_>, key: &[u8], options: &Options<'_>) -> Result<PackedStrings, ReplyError> {
     let unsorted = options.unsorted;
     let now_ms = cx.keys.hides_before_ms();
     if options.store.is_some() && cx.keys.peek(key).is_some_and(|entry| entry.type_of() == Type::Set) {
         cx.keys.expire_all_fields(key);
     }
     let object = match cx.keys.get(key).map(Entry::value) {
-        None => return Ok(Texts::default()),
+        None => return Ok(PackedStrings::default()),
         Some(ValueRef::Object(object)) => object,
         Some(_) => return Err(ReplyError::WRONG_TYPE),
     };
     let from_end = |len: usize, wanted: Range<usize>| len - wanted.end..len - wanted.start;
     match &*object {
-        Object::Set(set) => Ok(Texts::of(set.live(now_ms).iter())),
-        Object::List(list) if !unsorted => Ok(Texts::of_list(list, 0..list.len(), End::Head)),
-        Object::ZSet(zset) if !unsorted => Ok(Texts::of(zset.iter().map(|(member, _)| member))),
+        Object::Set(set) => Ok(PackedStrings::of(set.live(now_ms).iter())),
+        Object::List(list) if !unsorted => Ok(PackedStrings::of_list(list, 0..list.len(), End::Head)),
+        Object::ZSet(zset) if !unsorted => Ok(PackedStrings::of(zset.iter().map(|(member, _)| member))),
         Object::List(list) => {
             let wanted = options.wanted(list.len());
             Ok(if options.descending {
-                Texts::of_list(list, from_end(list.len(), wanted), End::Tail)
+                PackedStrings::of_list(list, from_end(list.len(), wanted), End::Tail)
             } else {
-                Texts::of_list(list, wanted, End::Head)
+                PackedStrings::of_list(list, wanted, End::Head)
             })
         }
         Object::ZSet(zset) => {
             let wanted = options.wanted(zset.len());
             Ok(if options.descending {
-                Texts::of(zset.range(from_end(zset.len(), wanted)).rev().map(|(member, _)| member))
+                PackedStrings::of(zset.range(from_end(zset.len(), wanted)).rev().map(|(member, _)| member))
             } else {
-                Texts::of(zset.range(wanted).map(|(member, _)| member))
+                PackedStrings::of(zset.range(wanted).map(|(member, _)| member))
             })
         }
         _ => Err(ReplyError::WRONG_TYPE),
@@ -316,7 +316,7 @@ fn select_part<T>(
 /// their text.
 fn by_number(
     cx: &mut Cx<'_>,
-    texts: &Texts,
+    texts: &PackedStrings,
     options: &Options<'_>,
     wanted: Range<usize>,
     has_unusual_weight: &mut bool,
@@ -350,13 +350,13 @@ fn ordered_bits(number: f64) -> u64 {
 
 /// Returns the indices of the wanted elements, ordered by their text or by the text that BY refers to.
 /// Elements without one come first.
-fn by_text(cx: &mut Cx<'_>, texts: &Texts, options: &Options<'_>, wanted: Range<usize>) -> Vec<usize> {
+fn by_text(cx: &mut Cx<'_>, texts: &PackedStrings, options: &Options<'_>, wanted: Range<usize>) -> Vec<usize> {
     let all = 0..texts.len();
     let Some(pattern) = &options.by else {
         let keyed = all.map(|i| (prefix(texts.get(i)), i)).collect();
         return sorted_texts(keyed, texts, options.descending, wanted);
     };
-    let mut weights = Texts::default();
+    let mut weights = PackedStrings::default();
     let mut keyed = Vec::with_capacity(texts.len());
     // A list can contain the same element many times. Store a long weight only once.
     const LONG_BYTES: usize = 256;
@@ -380,7 +380,7 @@ fn by_text(cx: &mut Cx<'_>, texts: &Texts, options: &Options<'_>, wanted: Range<
 /// Returns the wanted indices, ordered by their keys and then by their texts.
 fn sorted_texts<K: Ord + Copy>(
     keyed: Vec<(K, usize)>,
-    texts: &Texts,
+    texts: &PackedStrings,
     descending: bool,
     wanted: Range<usize>,
 ) -> Vec<usize> {
@@ -458,7 +458,7 @@ fn store<'t>(
 ) -> HandlerResult {
     // With GET, the result can be far larger than the dataset. Results up to this size need only the normal OOM check.
     const ADMITTED_BYTES: usize = 64 << 20;
-    let mut found = Texts::default();
+    let mut found = PackedStrings::default();
     let mut admitted_bytes = ADMITTED_BYTES;
     for element in sorted {
         if options.get.is_empty() {
@@ -469,7 +469,7 @@ fn store<'t>(
             let bytes = found.bytes.len() + size_of_val(&found.ends[..]);
             if bytes > admitted_bytes && !cx.session.must_obey() {
                 admitted_bytes = bytes + bytes / 4;
-                Room::of(cx).check(admitted_bytes as u64)?;
+                MemoryCheck::of(cx).check(admitted_bytes as u64)?;
             }
         }
     }

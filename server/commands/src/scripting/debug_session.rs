@@ -4,7 +4,7 @@
 use crate::common::prelude::*;
 use crate::exec::Batch;
 use crate::exec::timer::Timer;
-use crate::scripting::run::{Task, run};
+use crate::scripting::run::{ScriptCall, run};
 use crate::scripting::sandbox::Sandbox;
 use command_table::Command;
 use node::Server;
@@ -23,15 +23,15 @@ const SESSIONS_MAX: usize = 16;
 static SESSIONS: AtomicUsize = AtomicUsize::new(0);
 
 /// Counts a debugging session toward `SESSIONS_MAX` until dropped.
-struct Counted;
+struct DebugSessionPermit;
 
-impl Counted {
-    fn new() -> Option<Counted> {
-        SESSIONS.fetch_update(Relaxed, Relaxed, |n| (n < SESSIONS_MAX).then_some(n + 1)).ok().map(|_| Counted)
+impl DebugSessionPermit {
+    fn new() -> Option<DebugSessionPermit> {
+        SESSIONS.fetch_update(Relaxed, Relaxed, |n| (n < SESSIONS_MAX).then_some(n + 1)).ok().map(|_| DebugSessionPermit)
     }
 }
 
-impl Drop for Counted {
+impl Drop for DebugSessionPermit {
     fn drop(&mut self) {
         SESSIONS.fetch_sub(1, Relaxed);
     }
@@ -59,7 +59,7 @@ pub(super) fn start(
     if cx.in_transaction {
         return Err(ReplyError::fixed("ERR Scripts can't be debugged inside a transaction"));
     }
-    let counted = Counted::new().ok_or(NO_RESOURCES)?;
+    let counted = DebugSessionPermit::new().ok_or(NO_RESOURCES)?;
     let mut session = cx.session.copy_for_commands();
     session.attach_debugger(cx.session.take_debugger().ok_or(NO_RESOURCES)?);
     let eval = Eval { session, command: cx.command, argv: argv.into(), numkeys, script, read_only };
@@ -123,7 +123,7 @@ impl Eval {
             timer: &mut timer,
             busy_server: None,
         };
-        let task = Task {
+        let task = ScriptCall {
             code: Code::Script(&self.script),
             flags: self.script.flags,
             reach: self.script.reach(),

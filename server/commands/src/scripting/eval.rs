@@ -2,7 +2,7 @@
 
 use crate::common::help::help;
 use crate::common::prelude::*;
-use crate::scripting::run::{Task, run};
+use crate::scripting::run::{ScriptCall, run};
 use crate::scripting::{debug_session, wrapped};
 use command_table::secrets::{self, Secrets};
 use persistence::aof::wrapped::Plan;
@@ -37,7 +37,7 @@ fn run_script(
     if cx.session.is(SessionFlags::DEBUGS_ON_COPY) {
         return debug_session::start(cx, script, argv, keys.len(), read_only);
     }
-    let task = Task {
+    let task = ScriptCall {
         code: Code::Script(&script),
         flags: script.flags,
         reach: script.reach(),

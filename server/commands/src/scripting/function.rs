@@ -3,7 +3,7 @@
 use crate::common::help::help;
 use crate::common::prelude::*;
 use crate::scripting::eval::keys_and_args;
-use crate::scripting::run::{Task, run};
+use crate::scripting::run::{ScriptCall, run};
 use command_table::secrets::{self, Secrets};
 use config::Identity;
 use os::{clock, log};
@@ -20,7 +20,7 @@ fn call(cx: &mut Cx<'_>, args: &mut Args<'_>, read_only: bool) -> HandlerResult 
     let numkeys = parse_i64(args.bytes()?).ok_or(ReplyError::fixed("ERR Bad number of keys provided"))?;
     let (keys, args) = keys_and_args(argv, numkeys)?;
     let function = &library.functions[at];
-    let task = Task {
+    let task = ScriptCall {
         code: Code::Function(&library, &function.name),
         flags: function.flags,
         reach: function.reach,

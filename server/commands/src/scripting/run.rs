@@ -1,8 +1,8 @@
 //! Runs scripts and functions, with the checks for the script itself and for each command that it calls.
 
-use crate::exec::checks::Checked;
-use crate::exec::writes::{self, Refusal, Writer};
-use crate::exec::{Conditions, Cx, call, reply_limit, rights, route};
+use crate::exec::checks::CheckContext;
+use crate::exec::writes::{self, WriteRefusal, WriteSource};
+use crate::exec::{ServerConditions, Cx, call, reply_limit, rights, route};
 use crate::scripting::sandbox::Sandbox;
 use acl::Context;
 use command_table::{Command, DbSlot, Flags, SlotTarget, collect_slots, table};
@@ -21,7 +21,7 @@ const OTHER_SLOT: CallResult =
     CallResult::Refused("Script attempted to access keys that do not hash to the same slot");
 
 /// A script or function to run, with its arguments.
-pub(super) struct Task<'a> {
+pub(super) struct ScriptCall<'a> {
     pub code: Code<'a>,
     pub flags: ScriptFlags,
     pub reach: Reach,
@@ -34,7 +34,7 @@ pub(super) struct Task<'a> {
     pub sandbox: Option<&'a Sandbox>,
 }
 
-impl Task<'_> {
+impl ScriptCall<'_> {
     fn is_eval(&self) -> bool {
         matches!(self.code, Code::Script(_))
     }
@@ -50,7 +50,7 @@ impl Task<'_> {
 }
 
 /// Runs a script or function. If this returns `Ok`, the reply or the error has been written.
-pub(super) fn run(cx: &mut Cx<'_>, task: &Task<'_>) -> Result<(), ReplyError> {
+pub(super) fn run(cx: &mut Cx<'_>, task: &ScriptCall<'_>) -> Result<(), ReplyError> {
     if cx.exclusive.is_none() && must_run_alone(cx, task) {
         return Err(ReplyError::NEEDS_EXCLUSIVE);
     }
@@ -62,7 +62,7 @@ pub(super) fn run(cx: &mut Cx<'_>, task: &Task<'_>) -> Result<(), ReplyError> {
     let earlier = (cx.session.failures().len(), cx.keys.changes());
     cx.in_transaction = true;
     cx.in_script = true;
-    let mut run = Run::new(cx, task);
+    let mut run = ScriptRun::new(cx, task);
     if let Code::Script(script) = task.code {
         run.debugger = run.cx.session.take_debugger();
         if let Some(debugger) = &mut run.debugger {
@@ -110,7 +110,7 @@ fn settle_failures(cx: &mut Cx<'_>, (earlier_failures, earlier_changes): (usize,
 
 /// Whether a script needs exclusive access. It runs concurrently only if it is guaranteed to get every lock that it may
 /// need.
-fn must_run_alone(cx: &Cx<'_>, task: &Task<'_>) -> bool {
+fn must_run_alone(cx: &Cx<'_>, task: &ScriptCall<'_>) -> bool {
     match task.reach {
         // The user of a debugger can run any command.
         _ if cx.session.debugger().is_some() => true,
@@ -128,15 +128,15 @@ fn must_run_alone(cx: &Cx<'_>, task: &Task<'_>) -> bool {
 }
 
 /// Whether cluster mode restricts the script to the slot of its declared keys.
-fn is_confined_to_slot(cx: &Cx<'_>, task: &Task<'_>) -> bool {
+fn is_confined_to_slot(cx: &Cx<'_>, task: &ScriptCall<'_>) -> bool {
     !task.may_cross_slots() && !task.keys.is_empty() && cx.batch.routing.is_some() && !cx.session.must_obey()
 }
 
 /// Checks whether the script may run, in the same order as Redis.
-fn check_may_run(cx: &Cx<'_>, task: &Task<'_>) -> Result<(), ReplyError> {
+fn check_may_run(cx: &Cx<'_>, task: &ScriptCall<'_>) -> Result<(), ReplyError> {
     let has = |flag| task.flags.contains(flag);
     let batch = cx.batch;
-    let stale = batch.is(Conditions::STALE);
+    let stale = batch.is(ServerConditions::STALE);
     if has(ScriptFlags::COMPAT) {
         return if stale { Err(ReplyError::MASTER_DOWN) } else { Ok(()) };
     }
@@ -151,11 +151,11 @@ fn check_may_run(cx: &Cx<'_>, task: &Task<'_>) -> Result<(), ReplyError> {
         );
     }
     if !has(ScriptFlags::NO_WRITES) {
-        match writes::check(cx.server, batch, cx.session, Writer::Script) {
-            Err(Refusal::ReadOnly) => {
+        match writes::check(cx.server, batch, cx.session, WriteSource::Script) {
+            Err(WriteRefusal::ReadOnly) => {
                 return fail("READONLY Can not run script with write flag on readonly replica");
             }
-            Ok(()) | Err(Refusal::TooFewReplicas) if task.read_only => {
+            Ok(()) | Err(WriteRefusal::TooFewReplicas) if task.read_only => {
                 return fail("ERR Can not execute a script with write flag using *_ro command.");
             }
             Err(refusal) => return Err(refusal.error(cx.server, batch)),
@@ -186,9 +186,9 @@ enum StopReason {
     Discarded,
 }
 
-struct Run<'r, 'c> {
+struct ScriptRun<'r, 'c> {
     cx: &'r mut Cx<'c>,
-    task: &'r Task<'r>,
+    task: &'r ScriptCall<'r>,
     may_write: bool,
     may_oom: bool,
     may_cross: bool,
@@ -213,14 +213,14 @@ struct Run<'r, 'c> {
     places: Vec<DbSlot>,
 }
 
-impl<'r, 'c> Run<'r, 'c> {
-    fn new(cx: &'r mut Cx<'c>, task: &'r Task<'r>) -> Run<'r, 'c> {
+impl<'r, 'c> ScriptRun<'r, 'c> {
+    fn new(cx: &'r mut Cx<'c>, task: &'r ScriptCall<'r>) -> ScriptRun<'r, 'c> {
         let has = |flag| task.flags.contains(flag);
         cx.timer.restart();
         // In cluster mode, a single locked slot must be the slot of the declared keys.
         let locked = cx.keys.only_slot().filter(|_| cx.batch.routing.is_some());
         let first_key = task.keys.iter().next().map(|key| (key, locked.unwrap_or_else(|| Slot::of(key))));
-        Run {
+        ScriptRun {
             may_write: !task.read_only && !has(ScriptFlags::NO_WRITES),
             may_oom: has(ScriptFlags::ALLOW_OOM),
             may_cross: task.may_cross_slots(),
@@ -303,7 +303,7 @@ impl<'r, 'c> Run<'r, 'c> {
             return Err(refuse("This Redis command is not allowed from script"));
         }
         let batch = self.cx.batch;
-        if batch.is(Conditions::STALE) && !command.has(Flags::STALE) {
+        if batch.is(ServerConditions::STALE) && !command.has(Flags::STALE) {
             return Err(refuse("Can not execute the command on a stale replica"));
         }
         rights::check_permission(self.cx.server, self.cx.session, command, argv, Context::Lua).map_err(
@@ -316,7 +316,7 @@ impl<'r, 'c> Run<'r, 'c> {
             return Err(refuse("Write commands are not allowed from read-only scripts."));
         }
         if command.has(Flags::WRITE) && !self.wrote {
-            writes::check(self.cx.server, batch, self.cx.session, Writer::Script).map_err(|refusal| {
+            writes::check(self.cx.server, batch, self.cx.session, WriteSource::Script).map_err(|refusal| {
                 let error = refusal.error(self.cx.server, batch);
                 self.cx.stats.commands[command.id].rejected.add(1);
                 CallResult::RefusedBy([b"-", error.as_bytes()].concat())
@@ -334,7 +334,7 @@ impl<'r, 'c> Run<'r, 'c> {
         if command.one_key_first {
             let place = (db, self.slot_of(argv.get(1)));
             self.check_routing(command, argv, &[place])?;
-            self.lock_places(command, &[place])?;
+            self.lock_slots(command, &[place])?;
             self.cx.keys.focus(Some(place.1));
             return Ok(());
         }
@@ -342,7 +342,7 @@ impl<'r, 'c> Run<'r, 'c> {
         places.clear();
         collect_slots(command, argv, db, &mut places);
         let result =
-            self.check_routing(command, argv, &places).and_then(|()| self.lock_places(command, &places));
+            self.check_routing(command, argv, &places).and_then(|()| self.lock_slots(command, &places));
         self.places = places;
         result
     }
@@ -368,10 +368,10 @@ impl<'r, 'c> Run<'r, 'c> {
             if !in_slot && is_confined_to_slot(self.cx, self.task) {
                 return Err(OTHER_SLOT);
             }
-            self.lock_places(command, places)?;
+            self.lock_slots(command, places)?;
         }
         let keys = &mut self.cx.keys;
-        let checked = Checked {
+        let checked = CheckContext {
             server: self.cx.server,
             batch: self.cx.batch,
             session: self.cx.session,
@@ -405,7 +405,7 @@ impl<'r, 'c> Run<'r, 'c> {
     }
 
     /// Locks the slots that the command needs and that are not locked yet.
-    fn lock_places(&mut self, command: &'static Command, places: &[DbSlot]) -> Result<(), CallResult> {
+    fn lock_slots(&mut self, command: &'static Command, places: &[DbSlot]) -> Result<(), CallResult> {
         if self.cx.exclusive.is_some() {
             if command.spec.flags.intersects(UNBOUNDED) {
                 // The command locks slots itself. Unlocking is safe under exclusive access.
@@ -461,7 +461,7 @@ impl<'r, 'c> Run<'r, 'c> {
     }
 }
 
-impl Host for Run<'_, '_> {
+impl Host for ScriptRun<'_, '_> {
     fn call(&mut self, argv: Argv<'_>) -> CallResult {
         if self.stop_reason.is_some() {
             return CallResult::Abort;
@@ -612,7 +612,7 @@ impl Host for Run<'_, '_> {
     }
 }
 
-impl Run<'_, '_> {
+impl ScriptRun<'_, '_> {
     fn count(&self, refused: &CallResult) {
         let code: &[u8] = match refused {
             CallResult::Refused(text) if !text.starts_with('-') => b"ERR",

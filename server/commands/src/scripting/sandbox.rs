@@ -28,16 +28,16 @@ pub(super) struct Sandbox {
 }
 
 /// Why a command cannot run in a sandbox.
-pub(super) enum Unavailable {
+pub(super) enum SandboxError {
     Command,
     TooManyKeys,
 }
 
-impl Unavailable {
+impl SandboxError {
     pub(super) fn text(&self) -> &'static str {
         match self {
-            Unavailable::Command => "This command can be debugged only with SCRIPT DEBUG SYNC",
-            Unavailable::TooManyKeys => "The database has too many keys to debug this command on a copy",
+            SandboxError::Command => "This command can be debugged only with SCRIPT DEBUG SYNC",
+            SandboxError::TooManyKeys => "The database has too many keys to debug this command on a copy",
         }
     }
 }
@@ -54,16 +54,16 @@ impl Sandbox {
         copy: &mut Keys<'_>,
         command: &Command,
         argv: Argv<'_>,
-    ) -> Result<(), Unavailable> {
+    ) -> Result<(), SandboxError> {
         let copied = lock_order::apart(|| self.copy_for(copy, command, argv));
         copy.record_changes();
         copied
     }
 
-    fn copy_for(&self, copy: &mut Keys<'_>, command: &Command, argv: Argv<'_>) -> Result<(), Unavailable> {
+    fn copy_for(&self, copy: &mut Keys<'_>, command: &Command, argv: Argv<'_>) -> Result<(), SandboxError> {
         let affects_server = command.has(Flags::EXCLUSIVE) && command.spec.keys.is_empty();
         if affects_server || command.spec.flags.intersects(Flags::MOVES_KEYS | Flags::ADMIN) {
-            return Err(Unavailable::Command);
+            return Err(SandboxError::Command);
         }
         let reads_any_key = command.has(Flags::READONLY) && command.spec.keys.is_empty()
             || command.has(Flags::PATTERNS) && argv.tail(2).iter().any(|arg| arg.contains(&b'*'));
@@ -99,14 +99,14 @@ impl Sandbox {
     }
 
     /// Copies the keys of the selected database that were not copied before.
-    fn copy_db(&self, copy: &mut Keys<'_>) -> Result<(), Unavailable> {
+    fn copy_db(&self, copy: &mut Keys<'_>) -> Result<(), SandboxError> {
         let db = copy.db();
         let Some(original) = self.original.data.keyspace().db(db) else { return Ok(()) };
         if self.copied_dbs.borrow().contains(&db) {
             return Ok(());
         }
         if original.len() > WHOLE_KEYS_MAX {
-            return Err(Unavailable::TooManyKeys);
+            return Err(SandboxError::TooManyKeys);
         }
         let _no_exclusive = self.original.gate.enter_background();
         for slot in self.original.data.keyspace().used_slots(&[db]) {

@@ -1,7 +1,7 @@
 //! FT.AGGREGATE, FT.HYBRID and FT.CURSOR.
 
 use super::common::{deadline, find, query, refusal, run};
-use super::rights::Use;
+use super::rights::IndexOperation;
 use super::syntax;
 use crate::common::prelude::*;
 use crate::common::readable_patterns;
@@ -73,7 +73,7 @@ pub(crate) fn reply_hybrid(
 }
 
 fn hybrid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let index = find(cx, args, Use::Search)?;
+    let index = find(cx, args, IndexOperation::Search)?;
     let query = hybrid_query(cx, args, index)?;
     let user = owner(cx);
     let resp = cx.reply.resp;
@@ -105,7 +105,7 @@ fn hybrid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 /// Parses an index name and a cursor ID into a query whose `request` is the ID.
 fn cursor_query(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<Query<u64>, ReplyError> {
-    let index = find(cx, args, Use::Search)?;
+    let index = find(cx, args, IndexOperation::Search)?;
     let patterns = readable_patterns(cx, args);
     let request = args.u64().map_err(|_| ReplyError::fixed("Bad cursor ID"))?;
     // The alias may point to a different index than when the cursor was opened.

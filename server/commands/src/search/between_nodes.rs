@@ -3,7 +3,7 @@
 use super::common::{
     NOT_IN_TRANSACTION, delete_documents, deletes_in_steps, find, merge, refusal, reply_later,
 };
-use super::rights::Use;
+use super::rights::IndexOperation;
 use crate::common::prelude::*;
 use cluster_bus::SlotSet;
 use indexing::{Deadline, Profile, Query, Question, Reach, SearchError};
@@ -94,7 +94,7 @@ fn merge_catalog(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn purge(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let index = find(cx, args, Use::Change)?;
+    let index = find(cx, args, IndexOperation::Change)?;
     if deletes_in_steps(cx, &index) {
         return reply_later(cx, Reach::ThisNode, None, move |searches, out| {
             searches

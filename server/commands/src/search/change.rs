@@ -1,7 +1,7 @@
 //! Applies changes to the index catalog: immediately, or in a cluster when it is this node's turn among the masters.
 
 use super::common::{merge, unknown_index};
-use super::rights::{self, Use};
+use super::rights::{self, IndexOperation};
 use crate::common::prelude::*;
 use indexing::{Reach, SearchError};
 use persistence::index_catalog::{Catalog, Edit, Kind};
@@ -22,7 +22,7 @@ pub(super) fn change(
 ) -> HandlerResult {
     let set = cx.server.data.indexes().current();
     for index in names.iter().filter_map(|name| set.resolve(name)) {
-        rights::check(cx, args, &index.definition, Use::Change)?;
+        rights::check(cx, args, &index.definition, IndexOperation::Change)?;
     }
     let reply = |reply: &mut Reply<'_>, count: Option<usize>| match count {
         Some(count) => reply.integer(count as i64),

@@ -1,6 +1,6 @@
 //! Helpers shared by the FT commands.
 
-use super::rights::{self, Use};
+use super::rights::{self, IndexOperation};
 use crate::common::prelude::*;
 use indexing::{Deadline, MemoryLimit, Place, Query, Question, Reach, SearchError, Searches, with_cpu_nanos};
 use os::clock;
@@ -30,11 +30,11 @@ pub(super) fn unknown_index(name: &[u8]) -> ReplyError {
 }
 
 /// Parses an index name or alias, and returns the index if the client may use it. Only database 0 has indexes.
-pub(super) fn find(cx: &Cx<'_>, args: &mut Args<'_>, purpose: Use) -> Result<Arc<LiveIndex>, ReplyError> {
+pub(super) fn find(cx: &Cx<'_>, args: &mut Args<'_>, purpose: IndexOperation) -> Result<Arc<LiveIndex>, ReplyError> {
     let name = args.bytes()?;
     let set = cx.server.data.indexes().current();
     let index = set.resolve(name).filter(|_| cx.session.db() == 0).ok_or_else(|| unknown_index(name))?;
-    if let Use::Search = purpose {
+    if let IndexOperation::Search = purpose {
         index.note_use();
     }
     rights::check(cx, args, &index.definition, purpose).map(|()| index.clone())
@@ -42,7 +42,7 @@ pub(super) fn find(cx: &Cx<'_>, args: &mut Args<'_>, purpose: Use) -> Result<Arc
 
 /// Reads the name of an index and all other arguments.
 pub(super) fn query<Q: Question>(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<Query<Q>, ReplyError> {
-    let index = find(cx, args, Use::Search)?;
+    let index = find(cx, args, IndexOperation::Search)?;
     query_of(cx, args, index)
 }
 

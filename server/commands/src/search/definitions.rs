@@ -4,7 +4,7 @@ use super::change::{change, change_index};
 use super::common::{
     NOT_IN_TRANSACTION, delete_documents, deletes_in_steps, refusal, reply_later, unknown_index,
 };
-use super::rights::{self, Use};
+use super::rights::{self, IndexOperation};
 use super::syntax;
 use crate::common::prelude::*;
 use crate::exec::handlers::Handler;
@@ -67,7 +67,7 @@ fn remove(cx: &mut Cx<'_>, args: &mut Args<'_>, name: &[u8], deletes: bool) -> H
     let keeps = args.flag("_FORCEKEEPDOCS");
     args.finish().map_err(|_| ReplyError::fixed("Unknown argument"))?;
     if !keeps && (deletes || index.definition.idle_max_ms.is_some()) {
-        rights::check(cx, args, &index.definition, Use::Change)?;
+        rights::check(cx, args, &index.definition, IndexOperation::Change)?;
         let is_everywhere = !cx.session.must_obey() && cx.server.searches.has_other_masters();
         if is_everywhere && cx.in_transaction {
             return Err(NOT_IN_TRANSACTION);
@@ -126,7 +126,7 @@ fn aliaslist(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let name = args.bytes()?;
     let set = cx.server.data.indexes().current();
     let index = set.get(name).filter(|_| cx.session.db() == 0).ok_or_else(|| unknown_index(name))?;
-    rights::check(cx, args, &index.definition, Use::Inspect)?;
+    rights::check(cx, args, &index.definition, IndexOperation::Inspect)?;
     cx.reply.set(set.catalog.names_for(Kind::Alias, name).count());
     set.catalog.names_for(Kind::Alias, name).for_each(|alias| cx.reply.bulk(alias));
     Ok(())

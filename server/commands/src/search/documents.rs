@@ -1,12 +1,12 @@
 //! FT.DEL and FT.MGET. Redis has deprecated them, but client libraries have methods that send them.
 
 use super::common::{delete_document, find};
-use super::rights::Use;
+use super::rights::IndexOperation;
 use crate::common::element;
 use crate::common::prelude::*;
 
 fn del(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    find(cx, args, Use::Inspect)?.note_use();
+    find(cx, args, IndexOperation::Inspect)?.note_use();
     let key = args.key()?;
     args.flag("DD");
     args.finish()?;
@@ -16,7 +16,7 @@ fn del(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn mget(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let index = find(cx, args, Use::Search)?;
+    let index = find(cx, args, IndexOperation::Search)?;
     cx.reply.array(args.left());
     for key in args.rest() {
         let Some(hash) = cx.keys.hash(key).ok().flatten().filter(|_| index.definition.covers(key)) else {

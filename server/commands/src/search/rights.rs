@@ -9,7 +9,7 @@ use search::Definition;
 
 /// What a command does with an index.
 #[derive(Clone, Copy)]
-pub(super) enum Use {
+pub(super) enum IndexOperation {
     /// Finds only keys that the client may read.
     Search,
     /// May reveal data from any key in the index.
@@ -20,9 +20,9 @@ pub(super) enum Use {
 
 /// Checks that the user may use an index for `purpose`. As in Redis, changing an index also requires permission to read
 /// its keys.
-pub(super) fn check(cx: &Cx<'_>, args: &Args<'_>, definition: &Definition, purpose: Use) -> HandlerResult {
-    if let Use::Change = purpose {
-        check_prefixes(cx, args, definition.prefixes(), Use::Inspect)?;
+pub(super) fn check(cx: &Cx<'_>, args: &Args<'_>, definition: &Definition, purpose: IndexOperation) -> HandlerResult {
+    if let IndexOperation::Change = purpose {
+        check_prefixes(cx, args, definition.prefixes(), IndexOperation::Inspect)?;
     }
     check_prefixes(cx, args, definition.prefixes(), purpose)
 }
@@ -31,7 +31,7 @@ pub(super) fn check_prefixes(
     cx: &Cx<'_>,
     args: &Args<'_>,
     prefixes: &[Vec<u8>],
-    purpose: Use,
+    purpose: IndexOperation,
 ) -> HandlerResult {
     match denied_prefix(cx, (cx.command, args.argv()), prefixes, purpose) {
         Some(denied) => Err(refuse(cx, args, (DenialReason::AllKeys, &[denied, b"*"].concat()))),
@@ -40,7 +40,7 @@ pub(super) fn check_prefixes(
 }
 
 /// Whether the client may use another command on all keys of an index.
-pub(super) fn may_run(cx: &Cx<'_>, name: &str, definition: &Definition, purpose: Use) -> bool {
+pub(super) fn may_run(cx: &Cx<'_>, name: &str, definition: &Definition, purpose: IndexOperation) -> bool {
     let words = ArgVec::from_iter([name.as_bytes()]);
     table().original(name.as_bytes()).is_some_and(|command| {
         denied_prefix(cx, (command, words.as_argv()), definition.prefixes(), purpose).is_none()
@@ -51,12 +51,12 @@ fn denied_prefix<'p>(
     cx: &Cx<'_>,
     (command, argv): (&Command, Argv<'_>),
     prefixes: &'p [Vec<u8>],
-    purpose: Use,
+    purpose: IndexOperation,
 ) -> Option<&'p [u8]> {
     let flags = match purpose {
-        Use::Search => return None,
-        Use::Inspect => key!(ACCESS),
-        Use::Change => key!(UPDATE),
+        IndexOperation::Search => return None,
+        IndexOperation::Inspect => key!(ACCESS),
+        IndexOperation::Change => key!(UPDATE),
     };
     let rules = restricted_user(cx.session)?.rules();
     let call = acl::Call::new(command, argv, database_scope(&cx.server.config, cx.session));
@@ -72,10 +72,10 @@ fn denied_prefix<'p>(
 /// keys, which also reveals which of them match its FILTER. It therefore needs delete and read permissions.
 pub(super) fn check_creation(cx: &Cx<'_>, args: &Args<'_>, definition: &Definition) -> HandlerResult {
     if definition.idle_max_ms.is_none() {
-        return check_prefixes(cx, args, definition.prefixes(), Use::Change);
+        return check_prefixes(cx, args, definition.prefixes(), IndexOperation::Change);
     }
-    check(cx, args, definition, Use::Change)?;
-    let may_delete = |name| may_run(cx, name, definition, Use::Change);
+    check(cx, args, definition, IndexOperation::Change)?;
+    let may_delete = |name| may_run(cx, name, definition, IndexOperation::Change);
     if !["del", "unlink", "ft.dropindex"].into_iter().any(may_delete) {
         return Err(refuse(cx, args, (DenialReason::Command, cx.command.full_name.as_bytes())));
     }

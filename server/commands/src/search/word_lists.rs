@@ -2,7 +2,7 @@
 
 use super::change::{change, change_index};
 use super::common::find;
-use super::rights::{self, Use};
+use super::rights::{self, IndexOperation};
 use crate::common::prelude::*;
 use persistence::index_catalog::Kind;
 
@@ -22,7 +22,7 @@ fn synupdate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn syndump(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let index = find(cx, args, Use::Inspect)?;
+    let index = find(cx, args, IndexOperation::Inspect)?;
     let list = cx.server.data.indexes().current().catalog.list(Kind::Synonyms, index.definition.name());
     let terms = list.groups_by_term();
     cx.reply.map(terms.len());
@@ -37,7 +37,7 @@ fn syndump(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn change_dictionary(cx: &mut Cx<'_>, args: &mut Args<'_>, adds: bool) -> HandlerResult {
     let name = args.bytes()?.to_vec();
     let terms = Vec::from_iter(args.rest().map(Vec::from));
-    rights::check_prefixes(cx, args, std::slice::from_ref(&name), Use::Change)?;
+    rights::check_prefixes(cx, args, std::slice::from_ref(&name), IndexOperation::Change)?;
     change(cx, args, &[], move |set| {
         let (edits, count) =
             set.catalog.list(Kind::Dictionary, &name).changing_terms(&terms, adds).ok_or(FULL)?;
@@ -47,7 +47,7 @@ fn change_dictionary(cx: &mut Cx<'_>, args: &mut Args<'_>, adds: bool) -> Handle
 
 fn dictdump(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let name = args.bytes()?;
-    rights::check_prefixes(cx, args, &[name.to_vec()], Use::Inspect)?;
+    rights::check_prefixes(cx, args, &[name.to_vec()], IndexOperation::Inspect)?;
     let list = cx.server.data.indexes().current().catalog.list(Kind::Dictionary, name);
     let mut terms = Vec::from_iter(list.terms());
     terms.sort_unstable();

@@ -1,6 +1,6 @@
 //! Sets, returns, removes and logs the expiry of fields, for the commands of hashes and of sets.
 
-use crate::common::expiry::{Conditions, ExpiryUnit};
+use crate::common::expiry::{ExpiryConditions, ExpiryUnit};
 use crate::common::prelude::*;
 use crate::common::type_commands::TypeCommands;
 use keyspace::types::Timed;
@@ -21,7 +21,7 @@ pub(super) struct Action {
 }
 
 /// The command names and keywords that a type uses for per-field expiry.
-pub(super) trait TimedCommands: Timed + TypeCommands {
+pub(super) trait FieldExpiryCommands: Timed + TypeCommands {
     const FEATURE: &'static Feature;
     /// The word before the number of fields.
     const KEYWORD: &'static [u8];
@@ -33,7 +33,7 @@ pub(super) trait TimedCommands: Timed + TypeCommands {
 /// The arguments of HEXPIRE, SEXPIRE and their variants, after the key.
 pub(super) struct ExpireArgs<'a> {
     pub at_ms: i64,
-    pub conditions: Conditions,
+    pub conditions: ExpiryConditions,
     pub fields: Argv<'a>,
 }
 
@@ -48,7 +48,7 @@ fn is_of_valkey<T: Timed>(cx: &Cx<'_>) -> bool {
 }
 
 /// Counts changes, and publishes their event. Only the events of hashes name the fields.
-fn publish<'f, T: TimedCommands>(
+fn publish<'f, T: FieldExpiryCommands>(
     cx: &mut Cx<'_>,
     changes: usize,
     key: &[u8],
@@ -64,7 +64,7 @@ fn publish<'f, T: TimedCommands>(
 }
 
 /// Records the removal of fields whose new expiry [`is_past`], and removes the key if it is empty.
-pub(super) fn publish_expired<'f, T: TimedCommands>(
+pub(super) fn publish_expired<'f, T: FieldExpiryCommands>(
     cx: &mut Cx<'_>,
     key: &[u8],
     changes: usize,
@@ -76,7 +76,7 @@ pub(super) fn publish_expired<'f, T: TimedCommands>(
 }
 
 /// Logs `head`, followed by `count` and that many fields. `name(i)` returns field `i`.
-fn log<'n, T: TimedCommands>(
+fn log<'n, T: FieldExpiryCommands>(
     cx: &mut Cx<'_>,
     head: &[&[u8]],
     count: usize,
@@ -102,7 +102,7 @@ fn log<'n, T: TimedCommands>(
 }
 
 /// Logs the new expiry of `count` fields as an absolute time. `name(i)` returns field `i`.
-pub(super) fn log_times<'n, T: TimedCommands>(
+pub(super) fn log_times<'n, T: FieldExpiryCommands>(
     cx: &mut Cx<'_>,
     key: &[u8],
     at_ms: i64,
@@ -118,7 +118,7 @@ pub(super) fn log_times<'n, T: TimedCommands>(
 }
 
 /// Logs the expiry of each field of a key that has one.
-pub(super) fn log_all_times<T: TimedCommands>(cx: &mut Cx<'_>, key: &[u8]) {
+pub(super) fn log_all_times<T: FieldExpiryCommands>(cx: &mut Cx<'_>, key: &[u8]) {
     let Some(timed) = cx.keys.held(key).and_then(Entry::timed_fields) else { return };
     let mut by_time = BTreeMap::<_, Vec<_>>::new();
     for field in timed.fields() {
@@ -132,11 +132,11 @@ pub(super) fn log_all_times<T: TimedCommands>(cx: &mut Cx<'_>, key: &[u8]) {
 }
 
 /// Logs that fields have lost their expiry.
-pub(super) fn log_persist<T: TimedCommands>(cx: &mut Cx<'_>, key: &[u8], fields: Argv<'_>) {
+pub(super) fn log_persist<T: FieldExpiryCommands>(cx: &mut Cx<'_>, key: &[u8], fields: Argv<'_>) {
     log::<T>(cx, &[T::PERSIST.command, key, T::KEYWORD], fields.len(), |at| fields.get(at));
 }
 
-pub(super) fn expire<T: TimedCommands>(cx: &mut Cx<'_>, key: &[u8], args: ExpireArgs<'_>) -> HandlerResult {
+pub(super) fn expire<T: FieldExpiryCommands>(cx: &mut Cx<'_>, key: &[u8], args: ExpireArgs<'_>) -> HandlerResult {
     let ExpireArgs { at_ms, conditions, fields } = args;
     let removes = is_past(cx, at_ms);
     let mut value = cx.keys.timed_mut::<T>(key, fields.iter())?;
@@ -197,7 +197,7 @@ pub(super) fn reply_expiry<T: Timed>(
     Ok(())
 }
 
-pub(super) fn persist<T: TimedCommands>(cx: &mut Cx<'_>, key: &[u8], fields: Argv<'_>) -> HandlerResult {
+pub(super) fn persist<T: FieldExpiryCommands>(cx: &mut Cx<'_>, key: &[u8], fields: Argv<'_>) -> HandlerResult {
     let mut persisted = cx.keys.no_changed_fields();
     let mut value = cx.keys.timed_mut::<T>(key, fields.iter())?;
     cx.reply.array(fields.len());

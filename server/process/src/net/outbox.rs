@@ -16,7 +16,7 @@ use super::limits::{close_for_output, is_over_hard_limit, is_over_limit};
 use super::meter::Meter;
 use super::turn::Turn;
 use super::uncommitted::CommitWaits;
-use commands::{Conditions, Replies};
+use commands::{ServerConditions, Replies};
 use config::AppendFsync;
 use keyspace::types::counted;
 use os::clock;
@@ -187,7 +187,7 @@ impl Outbox {
         self.awaits_mail |= conn.session().receipt().is_some();
         let shows_keys = mem::take(&mut self.replies.show_keys);
         let mut shown_offset = conn.session().last_write_offset();
-        if turn.batch.settings.appendfsync == AppendFsync::Always && !turn.batch.is(Conditions::DISK_FAILED) {
+        if turn.batch.settings.appendfsync == AppendFsync::Always && !turn.batch.is(ServerConditions::DISK_FAILED) {
             // Replies can reveal any client's writes, and clients must not see data that a power failure could undo.
             if shows_keys {
                 shown_offset = turn.server.data.log().end();

@@ -1,6 +1,6 @@
 //! The guard that holds an IO thread's gate lock for one batch of commands.
 
-use commands::{Batch, Conditions};
+use commands::{Batch, ServerConditions};
 use node::Server;
 use session::{Conn, Exclusive, IoState, SessionFlags};
 use stats::ThreadStats;
@@ -99,7 +99,7 @@ impl<'s> Turn<'s> {
     /// through.
     #[inline]
     pub(super) fn limits_user_of(&self, conn: &Conn) -> bool {
-        conn.session().is(SessionFlags::LIMITED) && !self.batch.is(Conditions::BUSY)
+        conn.session().is(SessionFlags::LIMITED) && !self.batch.is(ServerConditions::BUSY)
     }
 
     /// Whether a client's output must wait for the invalidation messages caused by its writes. Always false during a

@@ -11,7 +11,7 @@ use super::pipeline::PipelineLimit;
 use super::turn::Turn;
 use super::{Closed, replication};
 use command_table::Flags;
-use commands::{Batch, Conditions, Executor, Invocation, Outcome, Sizes, SpecialAccess};
+use commands::{Batch, ServerConditions, Executor, Invocation, Outcome, CommandSizes, SpecialAccess};
 use node::Server;
 use os::clock;
 use protocol::request::{Limits, Progress, Step};
@@ -420,7 +420,7 @@ impl Worker {
         let replies = &mut self.outbox.replies;
         let start = replies.bytes.len();
         let outcome = self.executor.execute(batch, conn.session_mut(), &command.invocation, access, replies);
-        let sizes = Sizes { request: command.len, reply: replies.bytes.len().saturating_sub(start) };
+        let sizes = CommandSizes { request: command.len, reply: replies.bytes.len().saturating_sub(start) };
         if conn.session().request().is_some() || conn.session().is_any(SPECIAL) {
             if batch.settings.counts_slots() || !conn.session().is(SessionFlags::MASTER) {
                 self.executor.record_any(batch, conn.session(), command.invocation.argv, sizes, &outcome);
@@ -450,7 +450,7 @@ impl Worker {
         match conn.session_mut().take_request() {
             None => {}
             // Login delays and per-user accounting are suspended during a slow script.
-            Some(Request::LoginFailed { .. } | Request::UserChanged) if batch.is(Conditions::BUSY) => {}
+            Some(Request::LoginFailed { .. } | Request::UserChanged) if batch.is(ServerConditions::BUSY) => {}
             Some(Request::AwaitIndexes(_)) if conn.session().is(SessionFlags::CLOSE_AFTER_REPLY) => {}
             Some(Request::LoginFailed { delay_ms }) => {
                 conn.delay_reply(out.split_off(start), clock::steady_ms() + delay_ms as i64)

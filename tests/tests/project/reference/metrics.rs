@@ -3,7 +3,7 @@
 use super::code_list;
 use balas_tests::calls::Stage;
 use balas_tests::http;
-use commands::{Figure, Figures, Group, InInfo, InPrometheus, MetricKind};
+use commands::{Figure, Figures, Group, InfoExposure, PrometheusExposure, MetricKind};
 
 const INTRODUCTION: &str = "\
 # Metrics
@@ -36,17 +36,17 @@ struct Scope {
 
 fn collect(figures: &[Figure], mut scope: Scope, metrics: &mut Vec<Metric>) {
     for figure in figures {
-        let is_outside_info = scope.is_outside_info || figure.role.info == InInfo::Absent;
-        if let InInfo::Line { prefix } = figure.role.info {
+        let is_outside_info = scope.is_outside_info || figure.role.info == InfoExposure::Absent;
+        if let InfoExposure::Line { prefix } = figure.role.info {
             scope.line = Some(if prefix.is_empty() { figure.name } else { prefix });
         }
         match figure.role.prometheus {
-            InPrometheus::Label(label) => scope.labels.push(label),
-            InPrometheus::Metric { name, kind, .. } if metrics.iter().all(|known| known.name != name) => {
+            PrometheusExposure::Label(label) => scope.labels.push(label),
+            PrometheusExposure::Metric { name, kind, .. } if metrics.iter().all(|known| known.name != name) => {
                 let mut labels = scope.labels.clone();
                 labels.extend((kind == MetricKind::Histogram).then_some("le"));
                 labels.extend((kind == MetricKind::Summary).then_some("quantile"));
-                let field = if let InInfo::Named(field) = figure.role.info { field } else { figure.name };
+                let field = if let InfoExposure::Named(field) = figure.role.info { field } else { figure.name };
                 let field = (!is_outside_info).then_some(field);
                 metrics.push(Metric {
                     name,

@@ -15,14 +15,14 @@ use threads::ExclusiveProof;
 const PORT_IS_TAKEN: &str = "Unable to listen on this port. Check server logs.";
 
 /// A change that could not be applied.
-pub(super) struct Failure {
+pub(super) struct ApplyError {
     /// The parameter that most likely caused the failure.
     pub name: &'static str,
     pub reason: String,
 }
 
-fn failure(name: &'static str, reason: impl Into<String>) -> Failure {
-    Failure { name, reason: reason.into() }
+fn failure(name: &'static str, reason: impl Into<String>) -> ApplyError {
+    ApplyError { name, reason: reason.into() }
 }
 
 /// Replaces the configuration and performs the reactions. If this fails, restores the old configuration.
@@ -32,7 +32,7 @@ pub(super) fn replace(
     old: Values,
     new: Values,
     mut reactions: BTreeSet<Reaction>,
-) -> Result<(), Failure> {
+) -> Result<(), ApplyError> {
     if let Some((name, reason)) = Settings::from_values(&new).conflict() {
         return Err(failure(name, reason));
     }
@@ -66,7 +66,7 @@ fn perform_all(
     reactions: &BTreeSet<Reaction>,
     old: &Settings,
     new: &Settings,
-) -> Result<(), Failure> {
+) -> Result<(), ApplyError> {
     let moves = reactions.contains(&Reaction::ChangeDirectory) && !is_working_directory(&new.dir);
     reactions.iter().try_for_each(|&reaction| perform(cx, reaction, old, new, moves))?;
     if let Some(cluster) = &cx.server.cluster {
@@ -89,7 +89,7 @@ fn perform(
     old: &Settings,
     new: &Settings,
     moves: bool,
-) -> Result<(), Failure> {
+) -> Result<(), ApplyError> {
     let server = cx.server;
     let proof = cx.proof();
     match reaction {
@@ -137,7 +137,7 @@ fn perform(
     Ok(())
 }
 
-fn listen(listeners: &Listeners, old: &Settings, new: &Settings) -> Result<(), Failure> {
+fn listen(listeners: &Listeners, old: &Settings, new: &Settings) -> Result<(), ApplyError> {
     listeners.listen_to(new).map_err(|_| {
         if new.port != old.port {
             failure("port", PORT_IS_TAKEN)
@@ -167,7 +167,7 @@ fn change_directory(
     cluster.map_or(Ok(()), Cluster::save)
 }
 
-fn raise_open_files(old: &Settings, new: &Settings) -> Result<(), Failure> {
+fn raise_open_files(old: &Settings, new: &Settings) -> Result<(), ApplyError> {
     const REASON: &str = "The operating system is not able to handle the specified number of clients";
     if new.maxclients <= old.maxclients {
         return Ok(());
@@ -188,7 +188,7 @@ fn check_memory(config: &Config, data: &Dataset, maxmemory_bytes: u64) {
     }
 }
 
-fn switch_aof(proof: ExclusiveProof<'_>, aof: &Aof, is_on: bool, new: &Settings) -> Result<(), Failure> {
+fn switch_aof(proof: ExclusiveProof<'_>, aof: &Aof, is_on: bool, new: &Settings) -> Result<(), ApplyError> {
     match (is_on, new.appendonly) {
         (false, true) => aof
             .switch_on(proof)

@@ -1,6 +1,6 @@
 //! The format of INFO.
 
-use crate::figures::declare::{Figure, Group, InInfo, Value, View};
+use crate::figures::declare::{Figure, Group, InfoExposure, Value, View};
 use os::one_line;
 use std::borrow::Cow;
 use std::fmt::{Display, Write};
@@ -82,22 +82,22 @@ impl Text {
 
 impl View for Text {
     fn wants(&self, figure: &Figure) -> bool {
-        figure.role.info != InInfo::Absent
+        figure.role.info != InfoExposure::Absent
     }
 
     fn begin_group(&mut self) {}
 
     fn figure(&mut self, figure: &'static Figure, value: Value<'_>) {
         match figure.role.info {
-            InInfo::Field => self.field(figure.name, value),
-            InInfo::Named(name) => self.field(name, value),
-            InInfo::Line { prefix } => {
+            InfoExposure::Field => self.field(figure.name, value),
+            InfoExposure::Named(name) => self.field(name, value),
+            InfoExposure::Line { prefix } => {
                 self.text.push_str(prefix);
                 self.value(value);
                 self.text.push(':');
                 self.separator = Some("");
             }
-            InInfo::Absent => {}
+            InfoExposure::Absent => {}
         }
     }
 

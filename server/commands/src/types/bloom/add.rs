@@ -5,7 +5,7 @@
 
 use super::{NOT_FOUND, WRITES};
 use crate::common::prelude::*;
-use crate::common::room::Room;
+use crate::common::room::MemoryCheck;
 use config::Settings;
 use keyspace::object::TypedValue;
 use keyspace::types::bloom::{BloomValue, CAPACITY_MAX, EXPANSION_MAX, Full, Growth};
@@ -31,7 +31,7 @@ impl Options {
     fn create(&self, cx: &mut Cx<'_>, key: &[u8]) -> HandlerResult {
         let shape = self.growth.first_shape(self.capacity, self.error_rate);
         let shape = shape.ok_or(ReplyError::fixed("ERR could not create filter"))?;
-        Room::of(cx).check(shape.bytes())?;
+        MemoryCheck::of(cx).check(shape.bytes())?;
         let filter = BloomValue::empty(shape, self.growth);
         if cx.keys.is_logged() {
             cx.keys.rewrite(&[b"BF.LOADCHUNK", key, b"1", &filter.header()]);
@@ -125,19 +125,19 @@ fn insert(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if let Some(options) = &mut options {
     options.growth.is_scaling &= options.growth.expansion > 0;
     }
-    add_items(cx, key, args.argv().tail(args.position()), options, Replies::Array)
+    add_items(cx, key, args.argv().tail(args.position()), options, ReplyShape::Array)
 }
 
 fn add(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    add_items(cx, args.key()?, args.argv().tail(2), Some(Options::default_of(cx.settings)), Replies::One)
+    add_items(cx, args.key()?, args.argv().tail(2), Some(Options::default_of(cx.settings)), ReplyShape::One)
 }
 
 fn madd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    add_items(cx, args.key()?, args.argv().tail(2), Some(Options::default_of(cx.settings)), Replies::Array)
+    add_items(cx, args.key()?, args.argv().tail(2), Some(Options::default_of(cx.settings)), ReplyShape::Array)
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Replies {
+enum ReplyShape {
     One,
     Array,
 }
@@ -148,9 +148,9 @@ fn add_items(
     key: &[u8],
     items: Argv<'_>,
     options: Option<Options>,
-    replies: Replies,
+    replies: ReplyShape,
 ) -> HandlerResult {
-    let room = Room::of(cx);
+    let room = MemoryCheck::of(cx);
     let must_obey = cx.session.must_obey();
     let start = cx.reply.out.len();
     let mut is_new = false;
@@ -186,14 +186,14 @@ fn add_items(
         // Redis logs the command even if the filter is full. It had the same effect there, so this is not a replication
         // error.
         Some(error) if must_obey && *error == NON_SCALING => cx.reply.boolean(false),
-        Some(error) if replies == Replies::One && !has_changed => return Err(error.clone()),
+        Some(error) if replies == ReplyShape::One && !has_changed => return Err(error.clone()),
         Some(error) => {
             cx.reply.error(error);
             cx.session.note_failure(Some(cx.command), error);
         }
         None => {}
     }
-    if replies == Replies::Array {
+    if replies == ReplyShape::Array {
         cx.reply.insert_at(start, |reply| reply.array(accepted + usize::from(refusal.is_some())));
     }
     Ok(())
@@ -202,7 +202,7 @@ fn add_items(
 const NON_SCALING: ReplyError = ReplyError::of_state("ERR non scaling filter is full");
 
 #[inline]
-fn add_item(filter: &mut BloomValue, item: &[u8], room: Room<'_>) -> Result<bool, ReplyError> {
+fn add_item(filter: &mut BloomValue, item: &[u8], room: MemoryCheck<'_>) -> Result<bool, ReplyError> {
     loop {
         match filter.insert(item) {
             Ok(is_added) => return Ok(is_added),

@@ -2,7 +2,7 @@
 
 use super::{NOT_FOUND, READS};
 use crate::common::prelude::*;
-use crate::common::room::Room;
+use crate::common::room::MemoryCheck;
 use keyspace::object::TypedValue;
 use keyspace::types::bloom::{BadChunk, BloomValue, HEADER_CURSOR, Header};
 
@@ -41,7 +41,7 @@ fn loadchunk(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         }
         None if cursor == HEADER_CURSOR => {
             let header = Header::parse(chunk).ok_or(BAD_DATA)?;
-            Room::of(cx).check(header.bytes())?;
+            MemoryCheck::of(cx).check(header.bytes())?;
             cx.keys.insert(key, NewValue::Object(header.allocate().into_object()), None);
         }
         None => return Err(NOT_FOUND),

@@ -3,12 +3,12 @@
 use super::syntax::{INVALID_COUNT, only_fields};
 use crate::common::expiry::ExpiryUnit;
 use crate::common::prelude::*;
-use crate::types::timed::{self, Action, ExpireArgs, TimedCommands};
+use crate::types::timed::{self, Action, ExpireArgs, FieldExpiryCommands};
 use keyspace::types::hash::HashValue;
 use persistence::Feature;
 use persistence::rdb::types::hash::FIELD_EXPIRY;
 
-impl TimedCommands for HashValue {
+impl FieldExpiryCommands for HashValue {
     const FEATURE: &'static Feature = &FIELD_EXPIRY;
     const KEYWORD: &'static [u8] = b"FIELDS";
     const EXPIRE: Action = Action { command: b"HPEXPIREAT", event: "hexpire" };

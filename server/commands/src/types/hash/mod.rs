@@ -7,7 +7,7 @@ mod type_commands;
 
 use crate::common::prelude::*;
 use crate::common::{
-    Draw, ScanOptions, ScanTarget, element, random_rounds, reply_empty_scan, reply_scan, scan_cursor,
+    RandomOptions, ScanOptions, ScanTarget, element, random_rounds, reply_empty_scan, reply_scan, scan_cursor,
 };
 use keyspace::listpack::Element;
 use keyspace::types::hash::{HashValue, LiveFields};
@@ -215,7 +215,7 @@ fn hscan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn hrandfield(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
-    let draw = Draw::parse(args, "WITHVALUES")?;
+    let draw = RandomOptions::parse(args, "WITHVALUES")?;
     let mut rng = cx.keys.rng().fork();
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let hash = keys.hash(key)?;

@@ -10,7 +10,7 @@
 //! | a wrong type is reported | before other errors, except by HSETEX | after errors of syntax |
 //! | a time after [`EXPIRY_MAX_MS`] | an error | accepted |
 
-use crate::common::expiry::{Conditions, Expiry, ExpiryOption, ExpiryUnit};
+use crate::common::expiry::{ExpiryConditions, Expiry, ExpiryOption, ExpiryUnit};
 use crate::common::prelude::*;
 use crate::types::string::options::existence;
 use crate::types::timed::ExpireArgs;
@@ -110,7 +110,7 @@ impl<'a> ExpireArgs<'a> {
     /// The errors match Redis 7.4, which accepts a single condition before the fields.
     fn parse_as_redis(cx: &Cx<'_>, mut args: Args<'a>, unit: ExpiryUnit) -> Result<Self, ReplyError> {
         let at_ms = at_ms(cx, unit, args.bytes()?)?;
-        let mut conditions = Conditions::default();
+        let mut conditions = ExpiryConditions::default();
         conditions.read(&mut args);
         if conditions.check().is_err() || !args.flag("FIELDS") {
             return Err(FIELDS_MISSING);
@@ -128,7 +128,7 @@ impl<'a> ExpireArgs<'a> {
     fn parse_as_valkey(cx: &Cx<'_>, mut args: Args<'a>, unit: ExpiryUnit) -> Result<Self, ReplyError> {
         let time = args.bytes()?;
         let (mut options, mut rest) = split_at_fields(&args)?;
-        let conditions = Conditions::parse(&mut options)?;
+        let conditions = ExpiryConditions::parse(&mut options)?;
         let fields = fields_to_end(&mut rest, 1, INVALID_COUNT)?;
         Ok(ExpireArgs { at_ms: at_ms(cx, unit, time)?, conditions, fields })
     }

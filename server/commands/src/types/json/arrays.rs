@@ -2,7 +2,7 @@
 
 use super::matches::{Change, reply_length};
 use super::valkey::syntax;
-use super::values::{self, Form, NEEDS_RESP3};
+use super::values::{self, ReplyFormat, NEEDS_RESP3};
 use super::{NO_ARRAY, READS_AND_WRITES, ROOT, WRITES, error, integer, rules};
 use crate::common::prelude::*;
 use json::{Array, Copies, Format, Path, Value, View};
@@ -69,15 +69,15 @@ fn insert(
 
 fn arrpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
-    let mut form = Form::Text;
+    let mut form = ReplyFormat::Text;
     if args.left() > 1 && args.flag("FORMAT") {
-        form = Form::named(args.bytes()?, "STRINGS")?;
+        form = ReplyFormat::named(args.bytes()?, "STRINGS")?;
         if cx.reply.resp == Resp::V2 {
             return Err(NEEDS_RESP3);
         }
     }
     let path = args.next_opt().unwrap_or(ROOT);
-    if form != Form::Text && Path::is_legacy_text(path) {
+    if form != ReplyFormat::Text && Path::is_legacy_text(path) {
         return Err(ReplyError::fixed("Legacy paths are supported only with FORMAT STRINGS"));
     }
     // As in Redis, a non-integer index means the last element.

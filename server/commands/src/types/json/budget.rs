@@ -2,7 +2,7 @@
 
 use super::error;
 use crate::common::prelude::*;
-use crate::common::room::Room;
+use crate::common::room::MemoryCheck;
 use foldhash::HashSet;
 use json::{Budget, Copies, Value};
 
@@ -12,14 +12,14 @@ pub(super) fn of(cx: &Cx<'_>) -> Budget {
 }
 
 /// The budget of a multi-key command. Repeating a key does not increase it.
-pub(super) struct OfKeys<'k> {
+pub(super) struct MultiKeyBudget<'k> {
     pub budget: Budget,
     seen: HashSet<&'k [u8]>,
 }
 
-impl<'k> OfKeys<'k> {
-    pub(super) fn new(cx: &Cx<'_>) -> OfKeys<'k> {
-        OfKeys { budget: of(cx), seen: HashSet::default() }
+impl<'k> MultiKeyBudget<'k> {
+    pub(super) fn new(cx: &Cx<'_>) -> MultiKeyBudget<'k> {
+        MultiKeyBudget { budget: of(cx), seen: HashSet::default() }
     }
 
     pub(super) fn with(&mut self, key: &'k [u8], document: &Value) -> &mut Budget {
@@ -31,7 +31,7 @@ impl<'k> OfKeys<'k> {
 /// covers. The copies total `bytes`, and replace values totaling `freed_bytes`.
 pub(super) fn pay_for_copies(
     budget: &mut Budget,
-    room: Room<'_>,
+    room: MemoryCheck<'_>,
     bytes: usize,
     freed_bytes: usize,
 ) -> Result<Copies, ReplyError> {

@@ -1,7 +1,7 @@
 //! JSON.GET and JSON.MGET.
 
 use super::valkey::read;
-use super::values::{self, Form, NEEDS_RESP3};
+use super::values::{self, ReplyFormat, NEEDS_RESP3};
 use super::{NO_PATH, READS, ROOT, budget, document, error, parse_path, rules};
 use crate::common::prelude::*;
 use command_table::KeyFlags;
@@ -11,13 +11,13 @@ use protocol::{Argv, Reply, Resp};
 
 struct Options<'a> {
     format: Format<'a>,
-    form: Form,
+    form: ReplyFormat,
     paths: Vec<&'a [u8]>,
 }
 
 impl<'a> Options<'a> {
     fn parse(args: &mut Args<'a>, resp: Resp) -> Result<Options<'a>, ReplyError> {
-        let mut options = Options { format: Format::default(), form: Form::Text, paths: Vec::new() };
+        let mut options = Options { format: Format::default(), form: ReplyFormat::Text, paths: Vec::new() };
         let text = |args: &mut Args<'a>| {
             let text = args.next_opt().ok_or_else(|| ReplyError::arity("json.get"))?;
             str::from_utf8(text).map(str::as_bytes).map_err(|reason| error(json::ParseError::from(reason)))
@@ -33,7 +33,7 @@ impl<'a> Options<'a> {
                 if resp == Resp::V2 {
                     return Err(NEEDS_RESP3);
                 }
-                options.form = Form::named(text(args)?, "STRING")?;
+                options.form = ReplyFormat::named(text(args)?, "STRING")?;
             } else if !args.flag("NOESCAPE") {
                 options.paths.push(args.bytes()?);
             }
@@ -56,7 +56,7 @@ pub(super) fn get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let paths = if options.paths.is_empty() { &[ROOT] } else { &options.paths[..] };
     let budget = budget.with(root);
     let selection = match paths {
-        _ if options.form != Form::Text => return expanded(reply, root, paths, &options, budget),
+        _ if options.form != ReplyFormat::Text => return expanded(reply, root, paths, &options, budget),
         [path] => select(root, &parse_path(path)?, Path::is_legacy_text(path), budget)?.ok_or(NO_PATH)?,
         _ => by_path(root, paths, budget)?,
     };
@@ -119,7 +119,7 @@ fn expanded(
 fn mget(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let last = args.argv().len() - 1;
     let path = Path::parse(args.argv().get(last)).ok();
-    let mut budget = budget::OfKeys::new(cx);
+    let mut budget = budget::MultiKeyBudget::new(cx);
     cx.reply.array(last - 1);
     for key in args.argv().head(last).tail(1).iter() {
         let Some((document, path)) = document(&mut cx.keys, key).ok().flatten().zip(path.as_ref()) else {

@@ -21,13 +21,13 @@ struct Errors {
     other_type: Option<ReplyError>,
 }
 
-/// Calls `tell` to write the reply for each match. `tell` returns `None` if the match has the wrong type.
+/// Calls `write_reply` to write the reply for each match. `write_reply` returns `None` if the match has the wrong type.
 fn inspect(
     cx: &mut Cx<'_>,
     key: &[u8],
     path: Option<&[u8]>,
     errors: Errors,
-    tell: impl Fn(&mut Reply<'_>, View<'_>) -> Option<()>,
+    write_reply: impl Fn(&mut Reply<'_>, View<'_>) -> Option<()>,
 ) -> HandlerResult {
     let path = path.unwrap_or(ROOT);
     let mut budget = budget::of(cx);
@@ -50,12 +50,12 @@ fn inspect(
         let Some(first) = path.first(document.root(), budget.with(document.root())).map_err(error)? else {
             return fail(reply, errors.no_match);
         };
-        return tell(reply, first).map_or_else(|| fail(reply, errors.other_type), Ok);
+        return write_reply(reply, first).map_or_else(|| fail(reply, errors.other_type), Ok);
     }
     let matches = path.try_select(document.root(), budget.with(document.root())).map_err(error)?;
     reply.array(matches.len());
     for value in matches {
-        tell(reply, value).unwrap_or_else(|| reply.null());
+        write_reply(reply, value).unwrap_or_else(|| reply.null());
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use super::{NO_KEY, NO_PATH, budget, document_mut, error, parse_path};
 use crate::common::prelude::*;
-use crate::common::room::Room;
+use crate::common::room::MemoryCheck;
 use json::{Copies, Location, Value, View};
 use protocol::Reply;
 
@@ -42,7 +42,7 @@ impl<'a> Change<'a> {
         cx: &mut Cx<'_>,
         mut change: impl FnMut(&mut Value, &Location, Copies) -> Result<R, ReplyError>,
     ) -> Result<Results<R>, ReplyError> {
-        let room = Room::of(cx);
+        let room = MemoryCheck::of(cx);
         let mut budget = budget::of(cx);
         let mut document = document_mut(&mut cx.keys, self.key)?.ok_or(NO_KEY)?;
         let root = document.root_mut();

@@ -6,7 +6,7 @@
 //! | a client | `server-identity`. Redis-only features always follow Redis' rules |
 //! | the master, the AOF, a slot migration | the command's [`Mark`], or else the server that logged it |
 
-use super::valkey::{self, Parser, Verdict};
+use super::valkey::{self, Parser, ValkeyBehavior};
 use crate::common::prelude::*;
 use crate::exec::handlers::Handler;
 use json::valkey::{Agreement, Path};
@@ -62,8 +62,8 @@ pub(super) fn write(cx: &mut Cx<'_>, args: &mut Args<'_>, in_redis: Handler, par
     };
     if rules == Rules::Valkey && given.is_none() && is_from_file(cx) {
         let verdict = valkey::compare(cx, argv, parse);
-        cx.session.json_evidence.is_ambiguous |= verdict == Verdict::Runs(Agreement::None);
-        cx.session.json_evidence.contradicts_writer |= verdict == Verdict::Refuses;
+        cx.session.json_evidence.is_ambiguous |= verdict == ValkeyBehavior::Runs(Agreement::None);
+        cx.session.json_evidence.contradicts_writer |= verdict == ValkeyBehavior::Refuses;
     }
     let (mark, result) =
         match (rules == Rules::Valkey).then(|| parse(&mut Args::new(argv, 1)).transpose()).flatten() {
@@ -95,7 +95,7 @@ fn write_as_redis(
     let is_for_valkey = is_passed_on && cx.server.replication.has_valkey_reader();
     let is_unknown = writer(cx, argv.name()) == Writer::Unknown;
     let verdict = (is_for_valkey || is_unknown).then(|| valkey::compare(cx, argv, parse));
-    let is_portable = matches!(verdict, Some(Verdict::Runs(Agreement::ExceptOrder | Agreement::Full)));
+    let is_portable = matches!(verdict, Some(ValkeyBehavior::Runs(Agreement::ExceptOrder | Agreement::Full)));
     let needs_mark = is_for_valkey
         || Mark::of(argv.name()).is_some()
         || cx.settings.json_log_rules.is_some()
@@ -103,7 +103,7 @@ fn write_as_redis(
     let mark = needs_mark.then_some(Mark { rules: Rules::Redis, is_portable });
     let result = handler(cx, args);
     let has_changed = cx.keys.changes() > changes_before;
-    if is_unknown && verdict == Some(Verdict::Runs(Agreement::None)) {
+    if is_unknown && verdict == Some(ValkeyBehavior::Runs(Agreement::None)) {
         cx.session.json_evidence.is_ambiguous = true;
         // Balas logs only writes that change something.
         cx.session.json_evidence.contradicts_writer |= !has_changed;

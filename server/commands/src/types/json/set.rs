@@ -3,7 +3,7 @@
 use super::valkey::syntax;
 use super::{WRITES, WRONG_TYPE, budget, document_mut, error, parse_path, rules};
 use crate::common::prelude::*;
-use crate::common::room::Room;
+use crate::common::room::MemoryCheck;
 use json::{FloatType, SetMode, Target, Value, View};
 use keyspace::object::{SharedObject, TypedValue};
 use keyspace::types::json::JsonValue;
@@ -19,7 +19,7 @@ fn no_target(reason: impl std::fmt::Display) -> ReplyError {
 const LAZY_BYTES_MIN: usize = 256 << 10;
 
 #[derive(Clone, Copy, PartialEq)]
-enum Write {
+enum WriteMode {
     Replace,
     Merge,
 }
@@ -67,7 +67,7 @@ fn set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             return Err(ReplyError::SYNTAX);
         }
     }
-    let is_written = write(cx, key, path, Value::parse_rounded(text, floats), mode, Write::Replace)?;
+    let is_written = write(cx, key, path, Value::parse_rounded(text, floats), mode, WriteMode::Replace)?;
     finish(cx, key, is_written, "json.set")
 }
 
@@ -77,7 +77,7 @@ fn merge(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         skip_format(args, "json.merge")?;
     }
     args.finish()?;
-    let is_written = write(cx, key, path, Value::parse(text), SetMode::Always, Write::Merge)?;
+    let is_written = write(cx, key, path, Value::parse(text), SetMode::Always, WriteMode::Merge)?;
     finish(cx, key, is_written, "json.merge")
 }
 
@@ -99,24 +99,24 @@ fn write(
     path: &[u8],
     value: Result<Value, json::ParseError>,
     mode: SetMode,
-    write: Write,
+    write: WriteMode,
 ) -> Result<bool, ReplyError> {
-    let room = Room::of(cx);
+    let room = MemoryCheck::of(cx);
     let mut budget = budget::of(cx);
     let document = document_mut(&mut cx.keys, key)?;
     let value = value.map_err(error)?;
     if let Some(mut document) = document {
         let root = document.root_mut();
-        if is_root(path) && write == Write::Replace && mode != SetMode::IfMissing {
+        if is_root(path) && write == WriteMode::Replace && mode != SetMode::IfMissing {
             replace_root(root, value);
             return Ok(true);
         }
         let Some(target) = parse_path(path)?.target(root, mode, budget.with(root)).map_err(no_target)? else {
             return Ok(false);
         };
-        let freed_bytes = if write == Write::Merge { 0 } else { replaced_bytes(root, &target) };
+        let freed_bytes = if write == WriteMode::Merge { 0 } else { replaced_bytes(root, &target) };
         let copies = budget::pay_for_copies(&mut budget, room, copied_bytes(&target, &value), freed_bytes)?;
-        return Ok(if write == Write::Merge {
+        return Ok(if write == WriteMode::Merge {
             root.merge(target, &value, copies)
         } else {
             root.set(target, &value, copies)
@@ -162,7 +162,7 @@ pub(super) fn replace_root(root: &mut Value, new: Value) {
 }
 
 /// Where a value of JSON.MSET goes.
-enum Place {
+enum MsetTarget {
     Root,
     Within(Target),
     Nowhere,
@@ -174,7 +174,7 @@ fn mset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if !args.left().is_multiple_of(3) {
         return Err(ReplyError::arity("json.mset"));
     }
-    let mut budget = budget::OfKeys::new(cx);
+    let mut budget = budget::MultiKeyBudget::new(cx);
     let mut bytes = 0_usize;
     let mut writes = Vec::with_capacity(args.left() / 3);
     while !args.is_empty() {
@@ -183,26 +183,26 @@ fn mset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         let value = Value::parse(args.bytes()?);
         let document = cx.keys.find_typed::<JsonValue>(key).map_err(|_| WRONG_TYPE)?;
         let place = if is_root(path) {
-            Place::Root
+            MsetTarget::Root
         } else {
             let document = document.ok_or(NOT_AT_ROOT)?;
             let path = parse_path(path)?;
             let target = path.target(document.root(), SetMode::Always, budget.with(key, document.root()));
-            target.map_err(no_target)?.map_or(Place::Nowhere, Place::Within)
+            target.map_err(no_target)?.map_or(MsetTarget::Nowhere, MsetTarget::Within)
         };
         let value = value.map_err(error)?;
-        if let Place::Within(target) = &place {
+        if let MsetTarget::Within(target) = &place {
             bytes = bytes.saturating_add(copied_bytes(target, &value));
         }
         writes.push((key, place, value));
     }
-    let copies = budget::pay_for_copies(&mut budget.budget, Room::of(cx), bytes, 0)?;
+    let copies = budget::pay_for_copies(&mut budget.budget, MemoryCheck::of(cx), bytes, 0)?;
     for (key, place, value) in writes {
         let is_written = match place {
-            Place::Root => write(cx, key, b"$", Ok(value), SetMode::Always, Write::Replace)?,
-            Place::Within(target) => document_mut(&mut cx.keys, key)?
+            MsetTarget::Root => write(cx, key, b"$", Ok(value), SetMode::Always, WriteMode::Replace)?,
+            MsetTarget::Within(target) => document_mut(&mut cx.keys, key)?
                 .is_some_and(|mut document| document.root_mut().set(target, &value, copies)),
-            Place::Nowhere => false,
+            MsetTarget::Nowhere => false,
         };
         cx.keys.changed_by(is_written.into(), key, Classes::MODULE, "json.mset");
     }

@@ -6,19 +6,19 @@ use protocol::{Reply, ReplyError};
 
 /// The argument of FORMAT.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Form {
+pub(super) enum ReplyFormat {
     /// JSON text.
     Text,
-    /// EXPAND1: text for strings and containers, and otherwise as [`Form::Native`].
+    /// EXPAND1: text for strings and containers, and otherwise as [`ReplyFormat::Native`].
     NativeScalars,
     /// EXPAND: the types of RESP3.
     Native,
 }
 
-impl Form {
-    /// Parses a FORMAT argument. `text` is the command's keyword for [`Form::Text`].
-    pub(super) fn named(word: &[u8], text: &str) -> Result<Form, ReplyError> {
-        let forms = [(text, Form::Text), ("EXPAND1", Form::NativeScalars), ("EXPAND", Form::Native)];
+impl ReplyFormat {
+    /// Parses a FORMAT argument. `text` is the command's keyword for [`ReplyFormat::Text`].
+    pub(super) fn named(word: &[u8], text: &str) -> Result<ReplyFormat, ReplyError> {
+        let forms = [(text, ReplyFormat::Text), ("EXPAND1", ReplyFormat::NativeScalars), ("EXPAND", ReplyFormat::Native)];
         let found = forms.into_iter().find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes()));
         found.map(|(_, form)| form).ok_or(ReplyError::fixed("ERR wrong reply format"))
     }
@@ -44,10 +44,10 @@ pub(super) fn text(reply: &mut Reply<'_>, selection: &Selection<'_>, format: &Fo
     reply.raw(b"\r\n");
 }
 
-pub(super) fn in_form(reply: &mut Reply<'_>, value: View<'_>, form: Form, format: &Format<'_>) {
+pub(super) fn in_form(reply: &mut Reply<'_>, value: View<'_>, form: ReplyFormat, format: &Format<'_>) {
     match (value, form) {
         _ if reply.overflow.is_some() => {}
-        (_, Form::Text) | (View::String(_) | View::Array(_) | View::Object(_), Form::NativeScalars) => {
+        (_, ReplyFormat::Text) | (View::String(_) | View::Array(_) | View::Object(_), ReplyFormat::NativeScalars) => {
             text(reply, &Selection::One(value), format);
         }
         (View::Null, _) => reply.null(),

@@ -8,17 +8,17 @@ use keyspace::types::list::{End, ListValue};
 use session::BlockedOn;
 
 /// `[<COUNT n | EXACTLY n> <OBO | BULK>]`.
-struct Amount {
+struct MoveCount {
     least: usize,
     most: usize,
     /// BULK. Otherwise, the elements are pushed in the order in which they are popped.
     keeps_order: bool,
 }
 
-impl Amount {
-    fn parse(args: &mut Args<'_>) -> Result<Amount, ReplyError> {
+impl MoveCount {
+    fn parse(args: &mut Args<'_>) -> Result<MoveCount, ReplyError> {
         if args.is_empty() {
-            return Ok(Amount { least: 1, most: 1, keeps_order: false });
+            return Ok(MoveCount { least: 1, most: 1, keeps_order: false });
         }
         let is_exact = args.flag("EXACTLY");
         if !(is_exact || args.flag("COUNT")) || args.left() != 2 {
@@ -29,7 +29,7 @@ impl Amount {
         if !(keeps_order || args.flag("OBO")) {
             return Err(ReplyError::SYNTAX);
         }
-        Ok(Amount { least: if is_exact { most } else { 1 }, most, keeps_order })
+        Ok(MoveCount { least: if is_exact { most } else { 1 }, most, keeps_order })
     }
 }
 
@@ -45,12 +45,12 @@ impl<'a> Move<'a> {
         Ok(Move { from: args.key()?, to: args.key()?, from_end: end(args)?, to_end: end(args)? })
     }
 
-    fn is_possible(&self, cx: &mut Cx<'_>, amount: &Amount) -> Result<bool, ReplyError> {
+    fn is_possible(&self, cx: &mut Cx<'_>, amount: &MoveCount) -> Result<bool, ReplyError> {
         Ok(cx.keys.find_typed::<ListValue>(self.from)?.is_some_and(|list| list.len() >= amount.least))
     }
 
     /// Replies with the moved elements, in their new order.
-    fn run(&self, cx: &mut Cx<'_>, amount: &Amount) -> HandlerResult {
+    fn run(&self, cx: &mut Cx<'_>, amount: &MoveCount) -> HandlerResult {
         let &Move { from, to, from_end, to_end } = self;
         let limits = &cx.settings.limits;
         if !self.is_possible(cx, amount)? {
@@ -96,13 +96,13 @@ impl<'a> Move<'a> {
 }
 
 fn lmovem(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    Move::parse(args)?.run(cx, &Amount::parse(args)?)
+    Move::parse(args)?.run(cx, &MoveCount::parse(args)?)
 }
 
 fn blmovem(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let lists = Move::parse(args)?;
     let deadline_ms = deadline_ms(args.bytes()?, cx.now_ms)?;
-    let amount = Amount::parse(args)?;
+    let amount = MoveCount::parse(args)?;
     if !cx.may_wait() || lists.is_possible(cx, &amount)? && !must_queue(cx, BlockedOn::List, lists.from) {
         return lists.run(cx, &amount);
     }

@@ -2,10 +2,10 @@
 
 use crate::common::counted_members;
 use crate::common::expiry::ExpiryUnit::{self, Ex, ExAt, Px, PxAt};
-use crate::common::expiry::{Conditions, Expiry};
+use crate::common::expiry::{ExpiryConditions, Expiry};
 use crate::common::prelude::*;
 use crate::types::hash::syntax::{at_ms, only_one_of};
-use crate::types::timed::{self, Action, ExpireArgs, TimedCommands};
+use crate::types::timed::{self, Action, ExpireArgs, FieldExpiryCommands};
 use keyspace::types::Timed;
 use keyspace::types::set::SetValue;
 use persistence::Feature;
@@ -15,7 +15,7 @@ use protocol::Argv;
 const MEMBERS_MISSING: ReplyError =
     ReplyError::fixed("ERR Mandatory argument MEMBERS is missing or not at the right position");
 
-impl TimedCommands for SetValue {
+impl FieldExpiryCommands for SetValue {
     const FEATURE: &'static Feature = &MEMBER_EXPIRY;
     const KEYWORD: &'static [u8] = b"MEMBERS";
     const EXPIRE: Action = Action { command: b"SPEXPIREAT", event: "sexpire" };
@@ -47,7 +47,7 @@ fn members<'a>(
 fn expire(cx: &mut Cx<'_>, args: &mut Args<'_>, unit: ExpiryUnit) -> HandlerResult {
     let key = args.key()?;
     let at_ms = at_ms(cx, unit, args.bytes()?)?;
-    let mut conditions = Conditions::default();
+    let mut conditions = ExpiryConditions::default();
     let fields = members(args, |args| {
         conditions.read(args);
         conditions.check()

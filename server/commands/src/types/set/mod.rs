@@ -6,7 +6,7 @@ mod type_commands;
 
 use crate::common::prelude::*;
 use crate::common::{
-    ScanOptions, ScanTarget, delete, draws, element, positive, random_rounds, reply_empty_scan, reply_scan,
+    ScanOptions, ScanTarget, delete, random_count, element, positive, random_rounds, reply_empty_scan, reply_scan,
     scan_cursor,
 };
 use keyspace::types::Timed;
@@ -190,7 +190,7 @@ fn srandmember(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if args.left() > 1 {
         return Err(ReplyError::SYNTAX);
     }
-    let count = if args.is_empty() { None } else { Some(draws(args)?) };
+    let count = if args.is_empty() { None } else { Some(random_count(args)?) };
     let mut rng = cx.keys.rng().fork();
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let set = keys.set(key)?;

@@ -1,6 +1,6 @@
 //! XADD, XTRIM, XSETID and XLEN.
 
-use super::idempotency::{Sender, report_change, take_sender};
+use super::idempotency::{IdmpOption, report_change, take_idmp_option};
 use super::log;
 use super::*;
 use keyspace::types::Limits;
@@ -17,7 +17,7 @@ struct Options<'a> {
     no_mkstream: bool,
     new_id: Option<NewId>,
     references: Option<References>,
-    sender: Option<Sender<'a>>,
+    sender: Option<IdmpOption<'a>>,
 }
 
 impl<'a> Options<'a> {
@@ -44,7 +44,7 @@ impl<'a> Options<'a> {
             } else if is_add && let Some(new_id) = NewId::parse(word) {
                 options.new_id = Some(new_id);
             } else if !(take_references(args, &mut options.references)
-                || is_add && take_sender(args, &mut options.sender)?)
+                || is_add && take_idmp_option(args, &mut options.sender)?)
             {
                 return Err(if is_add { INVALID_ID } else { ReplyError::SYNTAX });
             }
@@ -177,7 +177,7 @@ fn add_with_options(
 ) -> HandlerResult {
     let key = entry.key;
     let mut content = None;
-    let message = options.sender.map(|Sender { producer, idempotent_id }| Message {
+    let message = options.sender.map(|IdmpOption { producer, idempotent_id }| Message {
         producer,
         idempotent_id: idempotent_id.unwrap_or_else(|| content.insert(content_id(entry.fields))),
     });

@@ -1,4 +1,4 @@
-//! `Budget`: the limits of the reply to XREAD and XREADGROUP.
+//! `ReplyBudget`: the limits of the reply to XREAD and XREADGROUP.
 
 use super::{no_limit_if_zero, option};
 use crate::common::at_least;
@@ -9,7 +9,7 @@ use std::cell::Cell;
 /// A lower bound on an entry's size in a reply.
 const ENTRY_BYTES_MIN: usize = 16;
 
-pub(super) struct Budget {
+pub(super) struct ReplyBudget {
     /// COUNT: the maximum number of entries for each stream; 0 for no limit.
     per_stream: usize,
     /// The number of entries that all streams together may still add. It begins at MAXCOUNT, and is set to 0 at MAXSIZE.
@@ -20,9 +20,9 @@ pub(super) struct Budget {
     start: usize,
 }
 
-impl Budget {
-    pub(super) fn unlimited(reply: &Reply<'_>) -> Budget {
-        Budget {
+impl ReplyBudget {
+    pub(super) fn unlimited(reply: &Reply<'_>) -> ReplyBudget {
+        ReplyBudget {
             per_stream: 0,
             entries_left: Cell::new(usize::MAX),
             max_bytes: usize::MAX,

@@ -2,7 +2,7 @@
 
 use super::group::touch_consumer;
 use super::log;
-use super::log::{Owned, Progress};
+use super::log::{PendingEntryState, Progress};
 use super::*;
 use keyspace::types::stream::{AutoClaim, Claim, Claimed, Gone};
 
@@ -39,7 +39,7 @@ impl<'a> Target<'a> {
                 return log::with_ids(cx, &[b"XACK", self.key, self.group], &[id]);
             }
         };
-        let owned = Owned { consumer, id, delivery_time_ms, delivery_count, last_id };
+        let owned = PendingEntryState { consumer, id, delivery_time_ms, delivery_count, last_id };
         cx.keys.changed_quietly(1);
         log::claim(cx, self.key, self.group, &owned);
     }

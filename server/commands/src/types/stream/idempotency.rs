@@ -7,16 +7,16 @@ use std::ops::RangeInclusive;
 
 /// `IDMP producer id` or `IDMPAUTO producer`.
 #[derive(Clone, Copy)]
-pub(super) struct Sender<'a> {
+pub(super) struct IdmpOption<'a> {
     pub producer: &'a [u8],
     /// `None` for IDMPAUTO.
     pub idempotent_id: Option<&'a [u8]>,
 }
 
 /// Parses IDMP or IDMPAUTO into `sender`. Returns false if the next argument is neither.
-pub(super) fn take_sender<'a>(
+pub(super) fn take_idmp_option<'a>(
     args: &mut Args<'a>,
-    sender: &mut Option<Sender<'a>>,
+    sender: &mut Option<IdmpOption<'a>>,
 ) -> Result<bool, ReplyError> {
     let is_auto = option(args, "IDMPAUTO");
     if !(is_auto || args.left() >= 3 && args.flag("IDMP")) {
@@ -34,7 +34,7 @@ pub(super) fn take_sender<'a>(
     if idempotent_id.is_some_and(<[u8]>::is_empty) {
         return Err(ReplyError::fixed("ERR syntax error, IDMP requires a non-empty idempotent ID"));
     }
-    *sender = Some(Sender { producer, idempotent_id });
+    *sender = Some(IdmpOption { producer, idempotent_id });
     Ok(true)
 }
 

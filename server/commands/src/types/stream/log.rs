@@ -9,7 +9,7 @@ use persistence::aof::wrapped::Wrapper;
 const CLAIMED_MAX: usize = 1000;
 
 /// The state of a pending entry after a command.
-pub(super) struct Owned<'a> {
+pub(super) struct PendingEntryState<'a> {
     pub consumer: &'a [u8],
     pub id: StreamId,
     pub delivery_time_ms: i64,
@@ -41,7 +41,7 @@ impl Progress {
 
 /// Logs which consumer an entry is pending for. If the stream has deleted the entry, the logged command
 /// removes it from the pending entries.
-pub(super) fn claim(cx: &mut Cx<'_>, key: &[u8], group: &[u8], owned: &Owned<'_>) {
+pub(super) fn claim(cx: &mut Cx<'_>, key: &[u8], group: &[u8], owned: &PendingEntryState<'_>) {
     if !cx.keys.is_logged() {
         return;
     }
@@ -76,7 +76,7 @@ pub(super) fn delivery(
     let db = cx.keys.db();
     cx.keys.effects().withdraw_follow_up(db, &[b"XGROUP", b"SETID", key, group]);
     for &id in ids {
-        let owned = Owned { consumer, id, delivery_time_ms: cx.now_ms, delivery_count: 1, last_id: id };
+        let owned = PendingEntryState { consumer, id, delivery_time_ms: cx.now_ms, delivery_count: 1, last_id: id };
         claim(cx, key, group, &owned);
     }
     progress.with_command(key, group, |command| cx.keys.effects().follow_up(db, command));

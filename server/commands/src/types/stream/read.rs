@@ -1,6 +1,6 @@
 //! XREAD and XREADGROUP.
 
-use super::budget::Budget;
+use super::budget::ReplyBudget;
 use super::group::touch_consumer;
 use super::log;
 use super::log::Progress;
@@ -12,7 +12,7 @@ use session::BlockedOn;
 
 /// The arguments of XREAD or XREADGROUP.
 struct Query<'a> {
-    budget: Budget,
+    budget: ReplyBudget,
     /// The deadline if BLOCK is given. `Some(None)` blocks without a timeout.
     block: Option<Option<i64>>,
     /// Delivered entries become pending. False with NOACK.
@@ -39,7 +39,7 @@ impl<'a> Query<'a> {
         let name = cx.name();
         let now_ms = cx.now_ms;
         let mut query = Query {
-            budget: Budget::unlimited(&cx.reply),
+            budget: ReplyBudget::unlimited(&cx.reply),
             block: None,
             ack: true,
             min_idle_ms: None,
@@ -223,7 +223,7 @@ fn reply_key(reply: &mut Reply<'_>, key: &[u8]) {
 }
 
 /// Replies with the entries after an ID. Returns whether there are any.
-fn serve(cx: &mut Cx<'_>, key: &[u8], after: StreamId, budget: &Budget) -> Result<bool, ReplyError> {
+fn serve(cx: &mut Cx<'_>, key: &[u8], after: StreamId, budget: &ReplyBudget) -> Result<bool, ReplyError> {
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let Some(stream) = keys.stream(key)? else { return Ok(false) };
     let is_newer = stream.last_entry().is_some_and(|last| last.id > after);
@@ -378,7 +378,7 @@ fn deliver_again(
     key: &[u8],
     reader: Reader<'_>,
     after: StreamId,
-    budget: &Budget,
+    budget: &ReplyBudget,
 ) -> HandlerResult {
     let now_ms = cx.now_ms;
     let is_logged = cx.keys.is_logged();

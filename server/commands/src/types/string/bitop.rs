@@ -12,7 +12,7 @@ const CACHED_PIECE: usize = 1024;
 const DECODED_PIECE: usize = *keyspace::compression::LENGTHS.end();
 
 #[derive(Clone, Copy, PartialEq)]
-enum Combine {
+enum BitOperation {
     And,
     Or,
     Xor,
@@ -27,15 +27,15 @@ enum Combine {
     One,
 }
 
-const OPERATIONS: [(&str, Combine); 8] = [
-    ("AND", Combine::And),
-    ("OR", Combine::Or),
-    ("XOR", Combine::Xor),
-    ("NOT", Combine::Not),
-    ("DIFF", Combine::Diff),
-    ("DIFF1", Combine::Diff1),
-    ("ANDOR", Combine::AndOr),
-    ("ONE", Combine::One),
+const OPERATIONS: [(&str, BitOperation); 8] = [
+    ("AND", BitOperation::And),
+    ("OR", BitOperation::Or),
+    ("XOR", BitOperation::Xor),
+    ("NOT", BitOperation::Not),
+    ("DIFF", BitOperation::Diff),
+    ("DIFF1", BitOperation::Diff1),
+    ("ANDOR", BitOperation::AndOr),
+    ("ONE", BitOperation::One),
 ];
 
 /// The string of a source key. It is read piece by piece, so compressed ones are not all decoded at once.
@@ -68,7 +68,7 @@ impl<'v> Source<'v> {
     }
 }
 
-impl Combine {
+impl BitOperation {
     /// Combines strings of up to `len` bytes.
     fn all<const PIECE: usize>(self, sources: &[Source<'_>], len: usize) -> Vec<u8> {
         let mut result = Vec::with_capacity(len);
@@ -85,17 +85,17 @@ impl Combine {
     /// Combines a piece of the first source, which is in `result`, with those of the `others`.
     fn apply<'s, const PIECE: usize>(self, result: &mut [u8], others: impl Iterator<Item = Cow<'s, [u8]>>) {
         match self {
-            Combine::And => others.for_each(|piece| {
+            BitOperation::And => others.for_each(|piece| {
                 merge(result, &piece, |a, b| a & b);
                 result[piece.len()..].fill(0);
             }),
-            Combine::Or => others.for_each(|piece| merge(result, &piece, |a, b| a | b)),
-            Combine::Xor => others.for_each(|piece| merge(result, &piece, |a, b| a ^ b)),
-            Combine::Not => result.iter_mut().for_each(|byte| *byte = !*byte),
-            Combine::Diff => others.for_each(|piece| merge(result, &piece, |a, b| a & !b)),
-            Combine::Diff1 => merge(result, &union::<PIECE>(others), |first, any| any & !first),
-            Combine::AndOr => merge(result, &union::<PIECE>(others), |first, any| first & any),
-            Combine::One => {
+            BitOperation::Or => others.for_each(|piece| merge(result, &piece, |a, b| a | b)),
+            BitOperation::Xor => others.for_each(|piece| merge(result, &piece, |a, b| a ^ b)),
+            BitOperation::Not => result.iter_mut().for_each(|byte| *byte = !*byte),
+            BitOperation::Diff => others.for_each(|piece| merge(result, &piece, |a, b| a & !b)),
+            BitOperation::Diff1 => merge(result, &union::<PIECE>(others), |first, any| any & !first),
+            BitOperation::AndOr => merge(result, &union::<PIECE>(others), |first, any| first & any),
+            BitOperation::One => {
                 let mut repeated = [0; PIECE];
                 for piece in others {
                     for ((seen, repeated), byte) in result.iter_mut().zip(&mut repeated).zip(&*piece) {
@@ -110,7 +110,7 @@ impl Combine {
 
     /// Whether all servers support this operation. The others were added in Redis 8.2.
     fn is_classic(self) -> bool {
-        matches!(self, Combine::And | Combine::Or | Combine::Xor | Combine::Not)
+        matches!(self, BitOperation::And | BitOperation::Or | BitOperation::Xor | BitOperation::Not)
     }
 }
 
@@ -155,10 +155,10 @@ fn bitconvert(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn store(cx: &mut Cx<'_>, args: &mut Args<'_>, is_portable: bool) -> HandlerResult {
     let &(name, combine) = OPERATIONS.iter().find(|(name, _)| args.flag(name)).ok_or(ReplyError::SYNTAX)?;
     let target = args.key()?;
-    if combine == Combine::Not && args.left() != 1 {
+    if combine == BitOperation::Not && args.left() != 1 {
         return Err(ReplyError::fixed("ERR BITOP NOT must be called with a single source key."));
     }
-    if matches!(combine, Combine::Diff | Combine::Diff1 | Combine::AndOr) && args.left() < 2 {
+    if matches!(combine, BitOperation::Diff | BitOperation::Diff1 | BitOperation::AndOr) && args.left() < 2 {
         return Err(ReplyError::new(format!(
             "ERR BITOP {name} must be called with at least two source keys."
         )));

@@ -16,20 +16,20 @@ fn digest_of(bytes: &[u8]) -> [u8; DIGEST_LEN] {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum ComparisonKind {
     Equal,
     NotEqual,
     DigestEqual,
     DigestNotEqual,
 }
 
-impl Kind {
-    fn of(word: &[u8]) -> Option<Kind> {
-        const WORDS: [(&str, Kind); 4] = [
-            ("IFEQ", Kind::Equal),
-            ("IFNE", Kind::NotEqual),
-            ("IFDEQ", Kind::DigestEqual),
-            ("IFDNE", Kind::DigestNotEqual),
+impl ComparisonKind {
+    fn of(word: &[u8]) -> Option<ComparisonKind> {
+        const WORDS: [(&str, ComparisonKind); 4] = [
+            ("IFEQ", ComparisonKind::Equal),
+            ("IFNE", ComparisonKind::NotEqual),
+            ("IFDEQ", ComparisonKind::DigestEqual),
+            ("IFDNE", ComparisonKind::DigestNotEqual),
         ];
         WORDS.iter().find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes())).map(|(_, kind)| *kind)
     }
@@ -38,37 +38,37 @@ impl Kind {
 /// IFEQ, IFNE, IFDEQ or IFDNE with its argument.
 #[derive(Clone, Copy)]
 pub(super) struct Comparison<'a> {
-    kind: Kind,
+    kind: ComparisonKind,
     operand: &'a [u8],
 }
 
 impl<'a> Comparison<'a> {
     pub(super) fn of(word: &[u8], operand: &'a [u8]) -> Option<Comparison<'a>> {
-        Kind::of(word).map(|kind| Comparison { kind, operand })
+        ComparisonKind::of(word).map(|kind| Comparison { kind, operand })
     }
 
     /// Whether a comparison begins with `word`.
     pub(super) fn is_word(word: &[u8]) -> bool {
-        Kind::of(word).is_some()
+        ComparisonKind::of(word).is_some()
     }
 
-    pub(super) fn kind(self) -> Kind {
+    pub(super) fn kind(self) -> ComparisonKind {
         self.kind
     }
 
     /// A key that does not exist differs from everything.
     pub(super) fn holds_without_key(self) -> bool {
-        matches!(self.kind, Kind::NotEqual | Kind::DigestNotEqual)
+        matches!(self.kind, ComparisonKind::NotEqual | ComparisonKind::DigestNotEqual)
     }
 
     pub(super) fn holds_for(self, value: &[u8]) -> Result<bool, ReplyError> {
         match self.kind {
-            Kind::Equal => Ok(value == self.operand),
-            Kind::NotEqual => Ok(value != self.operand),
+            ComparisonKind::Equal => Ok(value == self.operand),
+            ComparisonKind::NotEqual => Ok(value != self.operand),
             _ if self.operand.len() != DIGEST_LEN => {
                 Err(ReplyError::fixed("ERR must be exactly 16 hexadecimal characters"))
             }
-            kind => Ok(digest_of(value).eq_ignore_ascii_case(self.operand) == (kind == Kind::DigestEqual)),
+            kind => Ok(digest_of(value).eq_ignore_ascii_case(self.operand) == (kind == ComparisonKind::DigestEqual)),
         }
     }
 }

@@ -203,8 +203,8 @@ pub(super) fn len_of(value: Option<ValueRef<'_>>) -> Result<usize, ReplyError> {
 
 fn get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
-    let takes_strings = cx.takes_strings();
-    reply_or_send(cx, key, takes_strings).map(|_| ())
+    let can_send_directly = cx.can_send_directly();
+    reply_or_send(cx, key, can_send_directly).map(|_| ())
 }
 
 fn set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -309,11 +309,11 @@ fn is_string(cx: &mut Cx<'_>, key: &[u8]) -> bool {
 }
 
 fn mget(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let takes_strings = cx.takes_strings();
+    let can_send_directly = cx.can_send_directly();
     cx.reply.array(args.left());
     for key in args.rest() {
         cx.keys.focus_on(key);
-        if reply_or_send(cx, key, takes_strings).is_err() {
+        if reply_or_send(cx, key, can_send_directly).is_err() {
             cx.reply.null();
         }
     }

@@ -65,7 +65,7 @@ struct Query<'a> {
 
 /// What the command does with the result, which determines the valid options.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Purpose {
+enum ResultMode {
     Reply,
     Store,
     Count,
@@ -78,7 +78,7 @@ impl<'a> Query<'a> {
         cx: &mut Cx<'_>,
         args: &mut Args<'a>,
         operation: Operation,
-        purpose: Purpose,
+        purpose: ResultMode,
     ) -> Result<Query<'a>, ReplyError> {
         let numkeys = args.i64()?;
         if numkeys < 1 {
@@ -106,8 +106,8 @@ impl<'a> Query<'a> {
         Ok(query)
     }
 
-    fn option(&mut self, args: &mut Args<'_>, purpose: Purpose) -> HandlerResult {
-        let combines = self.operation != Operation::Subtract && purpose != Purpose::Count;
+    fn option(&mut self, args: &mut Args<'_>, purpose: ResultMode) -> HandlerResult {
+        let combines = self.operation != Operation::Subtract && purpose != ResultMode::Count;
         if combines && args.left() > self.names.len() && args.flag("WEIGHTS") {
             for weight in &mut self.weights {
                 *weight = parse_double(args.bytes()?)
@@ -126,9 +126,9 @@ impl<'a> Query<'a> {
             } else {
                 return Err(ReplyError::SYNTAX);
             };
-        } else if purpose == Purpose::Reply && args.flag("WITHSCORES") {
+        } else if purpose == ResultMode::Reply && args.flag("WITHSCORES") {
             self.with_scores = true;
-        } else if purpose == Purpose::Count && args.left() >= 2 && args.flag("LIMIT") {
+        } else if purpose == ResultMode::Count && args.left() >= 2 && args.flag("LIMIT") {
             self.limit = at_least(args, 0, "ERR LIMIT can't be negative")?;
         } else {
             return Err(ReplyError::SYNTAX);
@@ -239,7 +239,7 @@ fn sources<'k>(values: &'k [Option<ValueRef<'_>>]) -> Vec<Option<Source<'k>>> {
 }
 
 fn reply_result(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: Operation) -> HandlerResult {
-    let query = Query::parse(cx, args, operation, Purpose::Reply)?;
+    let query = Query::parse(cx, args, operation, ResultMode::Reply)?;
     let (keys, reply) = (&cx.keys, &mut cx.reply);
     let values = values(keys, &query.names);
     let result = query.run(&sources(&values));
@@ -271,7 +271,7 @@ fn zdiff(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn store(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: Operation, event: &str) -> HandlerResult {
     let to = args.key()?;
-    let query = Query::parse(cx, args, operation, Purpose::Store)?;
+    let query = Query::parse(cx, args, operation, ResultMode::Store)?;
     let limits = &cx.settings.limits;
     let values = values(&cx.keys, &query.names);
     let result = query.run(&sources(&values));
@@ -300,7 +300,7 @@ fn zdiffstore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn zintercard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let query = Query::parse(cx, args, Operation::Intersect, Purpose::Count)?;
+    let query = Query::parse(cx, args, Operation::Intersect, ResultMode::Count)?;
     let mut count = 0;
     let values = values(&cx.keys, &query.names);
     query.intersect(&sources(&values), |_, _| {

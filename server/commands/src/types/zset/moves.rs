@@ -11,13 +11,13 @@ use keyspace::types::zset::{ScoreRange, Scored, ZSetValue};
 use protocol::ArgVec;
 use session::BlockedOn;
 
-type Chosen = Vec<(Vec<u8>, f64)>;
+type SelectedMembers = Vec<(Vec<u8>, f64)>;
 
-fn first<'z>(count: usize, members: impl Iterator<Item = Scored<'z>>) -> Chosen {
+fn first<'z>(count: usize, members: impl Iterator<Item = Scored<'z>>) -> SelectedMembers {
     members.take(count).map(|(member, score)| (member.to_vec(), score)).collect()
 }
 
-fn outermost(zset: &ZSetValue, end: End, count: usize) -> Chosen {
+fn outermost(zset: &ZSetValue, end: End, count: usize) -> SelectedMembers {
     if end == End::Min { first(count, zset.iter()) } else { first(count, zset.iter().rev()) }
 }
 
@@ -25,7 +25,7 @@ fn outermost(zset: &ZSetValue, end: End, count: usize) -> Chosen {
 fn move_members(
     cx: &mut Cx<'_>,
     (from, to): (&[u8], &[u8]),
-    choose: impl FnOnce(&ZSetValue, Option<&ZSetValue>) -> Chosen,
+    choose: impl FnOnce(&ZSetValue, Option<&ZSetValue>) -> SelectedMembers,
 ) -> HandlerResult {
     let mut chosen = Vec::new();
     if cx.keys.find_typed::<ZSetValue>(from)?.is_some() && from != to {
@@ -60,7 +60,7 @@ fn move_members(
     Ok(())
 }
 
-fn log(cx: &mut Cx<'_>, (from, to): (&[u8], &[u8]), moved: &Chosen) {
+fn log(cx: &mut Cx<'_>, (from, to): (&[u8], &[u8]), moved: &SelectedMembers) {
     let mut members = ArgVec::default();
     let mut pairs = ArgVec::default();
     let mut text = Vec::new();

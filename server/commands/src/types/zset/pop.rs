@@ -3,7 +3,7 @@
 
 use crate::common::prelude::*;
 use crate::common::{
-    Draw, ScanOptions, ScanTarget, count_to_pop, deadline_ms, element, keys_to_pop, positive, random_rounds,
+    RandomOptions, ScanOptions, ScanTarget, count_to_pop, deadline_ms, element, keys_to_pop, positive, random_rounds,
     reply_empty_scan, reply_scan, scan_cursor, score,
 };
 use keyspace::listpack::Element;
@@ -192,7 +192,7 @@ fn bzmpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn zrandmember(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
-    let draw = Draw::parse(args, "WITHSCORES")?;
+    let draw = RandomOptions::parse(args, "WITHSCORES")?;
     let mut rng = cx.keys.rng().fork();
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let zset = keys.typed::<ZSetValue>(key)?;

@@ -13,7 +13,7 @@ pub(super) const NOT_SCORES: ReplyError = ReplyError::fixed("ERR min or max is n
 const NOT_MEMBERS: ReplyError = ReplyError::fixed("ERR min or max not valid string range item");
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum By {
+enum RangeKind {
     Rank,
     Score,
     Lex,
@@ -27,12 +27,12 @@ enum Bounds<'a> {
 }
 
 impl<'a> Bounds<'a> {
-    fn parse(by: By, min: &'a [u8], max: &'a [u8]) -> Result<Bounds<'a>, ReplyError> {
+    fn parse(by: RangeKind, min: &'a [u8], max: &'a [u8]) -> Result<Bounds<'a>, ReplyError> {
         let rank = |text| parse_i64(text).ok_or(ReplyError::NOT_INTEGER);
         Ok(match by {
-            By::Rank => Bounds::Rank(rank(min)?, rank(max)?),
-            By::Score => Bounds::Score(ScoreRange::parse(min, max).ok_or(NOT_SCORES)?),
-            By::Lex => Bounds::Lex(LexRange::parse(min, max).ok_or(NOT_MEMBERS)?),
+            RangeKind::Rank => Bounds::Rank(rank(min)?, rank(max)?),
+            RangeKind::Score => Bounds::Score(ScoreRange::parse(min, max).ok_or(NOT_SCORES)?),
+            RangeKind::Lex => Bounds::Lex(LexRange::parse(min, max).ok_or(NOT_MEMBERS)?),
         })
     }
 
@@ -83,7 +83,7 @@ impl<'a> Query<'a> {
     /// Parses `min max [options]`. If `by` or `reverse` is `None`, an option decides.
     fn parse(
         args: &mut Args<'a>,
-        mut by: Option<By>,
+        mut by: Option<RangeKind>,
         mut reverse: Option<bool>,
         stores: bool,
     ) -> Result<Query<'a>, ReplyError> {
@@ -102,26 +102,26 @@ impl<'a> Query<'a> {
             } else if reverse.is_none() && args.flag("REV") {
                 reverse = Some(true);
             } else if by.is_none() && args.flag("BYLEX") {
-                by = Some(By::Lex);
+                by = Some(RangeKind::Lex);
             } else if by.is_none() && args.flag("BYSCORE") {
-                by = Some(By::Score);
+                by = Some(RangeKind::Score);
             } else {
                 return Err(ReplyError::SYNTAX);
             }
         }
-        let by = by.unwrap_or(By::Rank);
+        let by = by.unwrap_or(RangeKind::Rank);
         let reverse = reverse.unwrap_or(false);
-        if limit != -1 && by == By::Rank {
+        if limit != -1 && by == RangeKind::Rank {
             return Err(ReplyError::fixed(
                 "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX",
             ));
         }
-        if with_scores && by == By::Lex {
+        if with_scores && by == RangeKind::Lex {
             return Err(ReplyError::fixed(
                 "ERR syntax error, WITHSCORES not supported in combination with BYLEX",
             ));
         }
-        if reverse && by != By::Rank {
+        if reverse && by != RangeKind::Rank {
             std::mem::swap(&mut min, &mut max);
         }
         Ok(Query { bounds: Bounds::parse(by, min, max)?, reverse, with_scores, must_exist, offset, limit })
@@ -159,7 +159,7 @@ impl<'a> Query<'a> {
     }
 }
 
-fn reply_range(cx: &mut Cx<'_>, args: &mut Args<'_>, by: Option<By>, reverse: Option<bool>) -> HandlerResult {
+fn reply_range(cx: &mut Cx<'_>, args: &mut Args<'_>, by: Option<RangeKind>, reverse: Option<bool>) -> HandlerResult {
     let key = args.key()?;
     let query = Query::parse(args, by, reverse, false)?;
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
@@ -176,23 +176,23 @@ fn zrange(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn zrevrange(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    reply_range(cx, args, Some(By::Rank), Some(true))
+    reply_range(cx, args, Some(RangeKind::Rank), Some(true))
 }
 
 fn zrangebyscore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    reply_range(cx, args, Some(By::Score), Some(false))
+    reply_range(cx, args, Some(RangeKind::Score), Some(false))
 }
 
 fn zrevrangebyscore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    reply_range(cx, args, Some(By::Score), Some(true))
+    reply_range(cx, args, Some(RangeKind::Score), Some(true))
 }
 
 fn zrangebylex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    reply_range(cx, args, Some(By::Lex), Some(false))
+    reply_range(cx, args, Some(RangeKind::Lex), Some(false))
 }
 
 fn zrevrangebylex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    reply_range(cx, args, Some(By::Lex), Some(true))
+    reply_range(cx, args, Some(RangeKind::Lex), Some(true))
 }
 
 fn zrangestore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -216,7 +216,7 @@ fn zrangestore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-fn count(cx: &mut Cx<'_>, args: &mut Args<'_>, by: By) -> HandlerResult {
+fn count(cx: &mut Cx<'_>, args: &mut Args<'_>, by: RangeKind) -> HandlerResult {
     let key = args.key()?;
     let bounds = Bounds::parse(by, args.bytes()?, args.bytes()?)?;
     let count = cx.keys.typed::<ZSetValue>(key)?.map_or(0, |zset| bounds.ranks(&zset, false).len());
@@ -225,14 +225,14 @@ fn count(cx: &mut Cx<'_>, args: &mut Args<'_>, by: By) -> HandlerResult {
 }
 
 fn zcount(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    count(cx, args, By::Score)
+    count(cx, args, RangeKind::Score)
 }
 
 fn zlexcount(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    count(cx, args, By::Lex)
+    count(cx, args, RangeKind::Lex)
 }
 
-fn remove(cx: &mut Cx<'_>, args: &mut Args<'_>, by: By, event: &str) -> HandlerResult {
+fn remove(cx: &mut Cx<'_>, args: &mut Args<'_>, by: RangeKind, event: &str) -> HandlerResult {
     let key = args.key()?;
     let bounds = Bounds::parse(by, args.bytes()?, args.bytes()?)?;
     let removed = match cx.keys.typed_mut::<ZSetValue>(key)? {
@@ -252,15 +252,15 @@ fn remove(cx: &mut Cx<'_>, args: &mut Args<'_>, by: By, event: &str) -> HandlerR
 }
 
 fn zremrangebyrank(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    remove(cx, args, By::Rank, "zremrangebyrank")
+    remove(cx, args, RangeKind::Rank, "zremrangebyrank")
 }
 
 fn zremrangebyscore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    with_decimal_numbers(cx, args.argv(), |at| at >= 2, |cx| remove(cx, args, By::Score, "zremrangebyscore"))
+    with_decimal_numbers(cx, args.argv(), |at| at >= 2, |cx| remove(cx, args, RangeKind::Score, "zremrangebyscore"))
 }
 
 fn zremrangebylex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    remove(cx, args, By::Lex, "zremrangebylex")
+    remove(cx, args, RangeKind::Lex, "zremrangebylex")
 }
 
 pub(super) const COMMANDS: &[CommandSpec] = &[

@@ -5,7 +5,7 @@ pub(super) mod syntax;
 mod write;
 
 pub(super) use syntax::Parser;
-pub(super) use write::{Verdict, compare, write};
+pub(super) use write::{ValkeyBehavior, compare, write};
 
 use crate::common::prelude::*;
 use json::valkey::Error;

@@ -62,7 +62,7 @@ pub(crate) fn get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 pub(crate) fn mget(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let last = args.argv().len() - 1;
     let path = Path::parse(args.argv().get(last));
-    let mut budget = budget::OfKeys::new(cx);
+    let mut budget = budget::MultiKeyBudget::new(cx);
     cx.reply.array(last - 1);
     for key in args.argv().head(last).tail(1).iter() {
         let document = cx.keys.typed::<JsonValue>(key).map_err(|_| WRONG_TYPE)?;
@@ -76,20 +76,20 @@ pub(crate) fn mget(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Calls `tell` with a path's matches and whether it is a legacy path. Replies with null for a missing key, and also
+/// Calls `write_reply` with a path's matches and whether it is a legacy path. Replies with null for a missing key, and also
 /// for a missing or invalid path if `is_lenient` is set.
 fn with_matches(
     cx: &mut Cx<'_>,
     (key, path): (&[u8], &[u8]),
     is_lenient: bool,
-    tell: impl FnOnce(&mut Reply<'_>, Vec<View<'_>>, bool) -> Result<(), Error>,
+    write_reply: impl FnOnce(&mut Reply<'_>, Vec<View<'_>>, bool) -> Result<(), Error>,
 ) -> HandlerResult {
     let path = Path::parse(path);
     let mut budget = budget::of(cx);
     let document = cx.keys.typed::<JsonValue>(key).map_err(|_| WRONG_TYPE)?;
     let root = document.as_deref().map(JsonValue::root);
     match root.map(|root| path.select(root, budget.with(root))) {
-        Some(Ok(matches)) => return tell(&mut cx.reply, matches, path.is_legacy()).map_err(error),
+        Some(Ok(matches)) => return write_reply(&mut cx.reply, matches, path.is_legacy()).map_err(error),
         Some(Err(Error::InvalidPath | Error::NoPath)) if is_lenient => cx.reply.null(),
         Some(Err(failure)) => return Err(error(failure)),
         None => cx.reply.null(),
@@ -168,12 +168,12 @@ pub(crate) fn objkeys(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     })
 }
 
-/// Calls `tell` to write the reply for each match, or only the first for a legacy path.
+/// Calls `write_reply` to write the reply for each match, or only the first for a legacy path.
 fn each(
     cx: &mut Cx<'_>,
     args: &mut Args<'_>,
     is_lenient: bool,
-    tell: fn(&mut Reply<'_>, View<'_>),
+    write_reply: fn(&mut Reply<'_>, View<'_>),
 ) -> HandlerResult {
     with_matches(cx, key_and_path(args)?, is_lenient, |reply, mut matches, is_legacy| {
         if is_legacy {
@@ -181,7 +181,7 @@ fn each(
         } else {
             reply.array(matches.len());
         }
-        matches.into_iter().for_each(|value| tell(reply, value));
+        matches.into_iter().for_each(|value| write_reply(reply, value));
         Ok(())
     })
 }

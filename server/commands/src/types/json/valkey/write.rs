@@ -5,7 +5,7 @@ use super::super::{budget, document_mut, rules, set, values};
 use super::syntax::{Parser, Request};
 use super::{NO_KEY, SYNTAX, WRONG_TYPE, error};
 use crate::common::prelude::*;
-use crate::common::room::Room;
+use crate::common::room::MemoryCheck;
 use foldhash::HashMap;
 use json::valkey::{Agreement, Edits, Effect, Error, Limits, Operation, Path, Plan, Write};
 use json::{Budget, Format, MAX_DEPTH, Selection, SetMode, Value, View};
@@ -33,7 +33,7 @@ enum Change {
 
 /// What Valkey does with a command.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum ValkeyBehavior {
     /// Valkey would reject or ignore the command, and so would not log it.
     Refuses,
     Runs(Agreement),
@@ -87,7 +87,7 @@ fn plan(
 fn plan_all<'k>(
     cx: &mut Cx<'_>,
     request: &Request<'k>,
-    budget: &mut budget::OfKeys<'k>,
+    budget: &mut budget::MultiKeyBudget<'k>,
 ) -> Result<Vec<Change>, Failure> {
     let limits = limits(cx);
     let is_mset = matches!(request, Request::Several(_));
@@ -108,7 +108,7 @@ fn plan_all<'k>(
 ///
 /// Requires: `changes` come from [`plan_all`], and have not been applied.
 fn agreement<'k>(cx: &Cx<'_>, request: &Request<'k>, changes: &[Change]) -> Agreement {
-    let mut budget = budget::OfKeys::new(cx);
+    let mut budget = budget::MultiKeyBudget::new(cx);
     let mut worst = Agreement::Full;
     for ((key, write), change) in request.writes().zip(changes) {
         let own = match (change, cx.keys.held_typed::<JsonValue>(key), &write.operation) {
@@ -143,13 +143,13 @@ fn agreement<'k>(cx: &Cx<'_>, request: &Request<'k>, changes: &[Change]) -> Agre
 }
 
 /// Determines what Valkey would do with a command, without changing anything.
-pub(crate) fn compare(cx: &mut Cx<'_>, argv: Argv<'_>, parse: Parser) -> Verdict {
-    let Ok(Some(request)) = parse(&mut Args::new(argv, 1)) else { return Verdict::Refuses };
-    match plan_all(cx, &request, &mut budget::OfKeys::new(cx)) {
-        Ok(changes) if matches!(changes[..], [Change::Nothing]) => Verdict::Refuses,
-        Ok(changes) => Verdict::Runs(agreement(cx, &request, &changes)),
-        Err(Failure::Plan(Error::TooComplex(_) | Error::Undefined)) => Verdict::Runs(Agreement::None),
-        Err(_) => Verdict::Refuses,
+pub(crate) fn compare(cx: &mut Cx<'_>, argv: Argv<'_>, parse: Parser) -> ValkeyBehavior {
+    let Ok(Some(request)) = parse(&mut Args::new(argv, 1)) else { return ValkeyBehavior::Refuses };
+    match plan_all(cx, &request, &mut budget::MultiKeyBudget::new(cx)) {
+        Ok(changes) if matches!(changes[..], [Change::Nothing]) => ValkeyBehavior::Refuses,
+        Ok(changes) => ValkeyBehavior::Runs(agreement(cx, &request, &changes)),
+        Err(Failure::Plan(Error::TooComplex(_) | Error::Undefined)) => ValkeyBehavior::Runs(Agreement::None),
+        Err(_) => ValkeyBehavior::Refuses,
     }
 }
 
@@ -161,7 +161,7 @@ pub(crate) fn write(
     request: &Request<'_>,
     must_compare: bool,
 ) -> Result<Agreement, ReplyError> {
-    let mut budget = budget::OfKeys::new(cx);
+    let mut budget = budget::MultiKeyBudget::new(cx);
     let changes_before = cx.keys.changes();
     let mut changes = plan_all(cx, request, &mut budget)?;
     let agreement = if must_compare { agreement(cx, request, &changes) } else { Agreement::None };
@@ -179,25 +179,25 @@ pub(crate) fn write(
 }
 
 /// What a write has done to its key, for the log.
-enum Done {
+enum AppliedWrite {
     Effects(Vec<Effect>),
     /// The whole document must be logged.
     Document,
 }
 
-impl Done {
-    fn and(self, next: Done) -> Done {
+impl AppliedWrite {
+    fn and(self, next: AppliedWrite) -> AppliedWrite {
         match (self, next) {
-            (Done::Effects(mut all), Done::Effects(more)) => {
+            (AppliedWrite::Effects(mut all), AppliedWrite::Effects(more)) => {
                 all.extend(more);
-                Done::Effects(all)
+                AppliedWrite::Effects(all)
             }
-            _ => Done::Document,
+            _ => AppliedWrite::Document,
         }
     }
 
     fn log(&self, cx: &mut Cx<'_>, key: &[u8]) {
-        let Done::Effects(effects) = self else { return rules::log_document(cx, Rules::Valkey, key) };
+        let AppliedWrite::Effects(effects) = self else { return rules::log_document(cx, Rules::Valkey, key) };
         for Effect { name, arguments } in effects {
             let name = PORTABLE.on(name.as_bytes());
             cx.keys.rewrite(&Vec::from_iter(
@@ -210,16 +210,16 @@ impl Done {
 fn apply(
     edits: Edits,
     root: &mut Value,
-    (room, budget): (Room<'_>, &mut Budget),
+    (room, budget): (MemoryCheck<'_>, &mut Budget),
     logs_effects: bool,
-) -> Result<Done, ReplyError> {
+) -> Result<AppliedWrite, ReplyError> {
     let (added_bytes, freed_bytes) = edits.further_bytes(root);
     let copies = budget::pay_for_copies(budget, room, added_bytes, freed_bytes)?;
     if logs_effects {
-        return Ok(edits.apply_for_effects(root, copies).map_or(Done::Document, Done::Effects));
+        return Ok(edits.apply_for_effects(root, copies).map_or(AppliedWrite::Document, AppliedWrite::Effects));
     }
     edits.apply(root, copies);
-    Ok(Done::Document)
+    Ok(AppliedWrite::Document)
 }
 
 /// Stores a document, and removes the key's TTL if `loses_expiry` is set. Returns whether a TTL was removed.
@@ -257,18 +257,18 @@ fn write_one(
         Change::Replace(new) => {
             has_lost_expiry = store(cx, key, new, true)?;
             cx.reply.ok();
-            Some(Done::Document)
+            Some(AppliedWrite::Document)
         }
         Change::Delete => {
             if let Some(entry) = cx.keys.remove(key) {
             lazyfree::drop_entry(entry);
             }
             cx.reply.integer(1);
-            Some(Done::Document)
+            Some(AppliedWrite::Document)
         }
         Change::Within(mut plan) => {
             let edits = std::mem::take(&mut plan.edits);
-            let room = Room::of(cx);
+            let room = MemoryCheck::of(cx);
             let mut done = None;
             if !edits.is_empty() {
                 let mut document = document_mut(&mut cx.keys, key)?.ok_or(NO_KEY)?;
@@ -296,7 +296,7 @@ struct Draft<'k> {
     is_replaced: bool,
     /// The number of writes that have changed it.
     writes: usize,
-    done: Done,
+    done: AppliedWrite,
 }
 
 /// Runs JSON.MSET. Each write sees the earlier ones, and is skipped if its path has become invalid. The writes are
@@ -313,7 +313,7 @@ fn write_several(
     for ((key, write), change) in writes.iter().zip(changes) {
         let position = *positions.entry(key).or_insert_with(|| {
             let root = cx.keys.held_typed::<JsonValue>(key).map(|old| old.root().clone()).unwrap_or_default();
-            drafts.push(Draft { key, root, is_replaced: false, writes: 0, done: Done::Effects(Vec::new()) });
+            drafts.push(Draft { key, root, is_replaced: false, writes: 0, done: AppliedWrite::Effects(Vec::new()) });
             drafts.len() - 1
         });
         let draft = &mut drafts[position];
@@ -327,14 +327,14 @@ fn write_several(
         let done = match change {
             Change::Replace(new) => {
                 (draft.root, draft.is_replaced) = (new, true);
-                Done::Document
+                AppliedWrite::Document
             }
             Change::Within(plan) if !plan.edits.is_empty() => {
-                apply(plan.edits, &mut draft.root, (Room::of(cx), budget), logs_effects)?
+                apply(plan.edits, &mut draft.root, (MemoryCheck::of(cx), budget), logs_effects)?
             }
             _ => continue,
         };
-        draft.done = std::mem::replace(&mut draft.done, Done::Document).and(done);
+        draft.done = std::mem::replace(&mut draft.done, AppliedWrite::Document).and(done);
         draft.writes += 1;
     }
     for Draft { key, root, is_replaced, writes, done } in drafts.into_iter().filter(|draft| draft.writes > 0)

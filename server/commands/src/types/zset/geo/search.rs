@@ -14,7 +14,7 @@ use protocol::{Argv, Reply};
 
 /// The syntax of a command.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Form {
+enum CommandSyntax {
     /// The center and the circle come first. STORE may be an option.
     Radius { by_member: bool, read_only: bool },
     /// GEOSEARCH: the center and the shape are options. GEOSEARCHSTORE begins with the destination key.
@@ -100,9 +100,9 @@ impl Context<'_> {
 
 impl Query {
     /// Parses the arguments after the keys.
-    fn parse(args: &mut Args<'_>, form: Form, context: Context<'_>) -> Result<Query, ReplyError> {
+    fn parse(args: &mut Args<'_>, form: CommandSyntax, context: Context<'_>) -> Result<Query, ReplyError> {
         let mut query = Query::default();
-        if let Form::Radius { by_member, .. } = form {
+        if let CommandSyntax::Radius { by_member, .. } = form {
             query.parse_circle(args, by_member, context)?;
         }
         while !args.is_empty() {
@@ -125,8 +125,8 @@ impl Query {
         Ok(())
     }
 
-    fn parse_option(&mut self, args: &mut Args<'_>, form: Form, context: Context<'_>) -> HandlerResult {
-        let may_store = matches!(form, Form::Radius { read_only: false, .. });
+    fn parse_option(&mut self, args: &mut Args<'_>, form: CommandSyntax, context: Context<'_>) -> HandlerResult {
+        let may_store = matches!(form, CommandSyntax::Radius { read_only: false, .. });
         // An option without all its arguments is a syntax error.
         let left = args.left();
         if args.flag("WITHDIST") {
@@ -153,9 +153,9 @@ impl Query {
         } else if left > 1 && may_store && args.flag("STOREDIST") {
             (self.store, self.store_dist) = (Some(args.position()), true);
             args.key()?;
-        } else if form == (Form::Search { stores: true }) && args.flag("STOREDIST") {
+        } else if form == (CommandSyntax::Search { stores: true }) && args.flag("STOREDIST") {
             self.store_dist = true;
-        } else if let Form::Search { .. } = form {
+        } else if let CommandSyntax::Search { .. } = form {
             self.parse_area(args, context)?;
         } else {
             return Err(ReplyError::SYNTAX);
@@ -193,10 +193,10 @@ impl Query {
         matches!(self.shape, Some(Shape::Polygon(_)))
     }
 
-    fn check(&self, form: Form, name: &[u8], identity: Identity) -> HandlerResult {
+    fn check(&self, form: CommandSyntax, name: &[u8], identity: Identity) -> HandlerResult {
         let name = String::from_utf8_lossy(name);
-        let is_search = matches!(form, Form::Search { .. });
-        let stores = self.store.is_some() || form == Form::Search { stores: true };
+        let is_search = matches!(form, CommandSyntax::Search { .. });
+        let stores = self.store.is_some() || form == CommandSyntax::Search { stores: true };
         let text = if stores && (self.with_dist || self.with_hash || self.with_coord) {
             let what = if is_search { "GEOSEARCHSTORE" } else { "STORE option in GEORADIUS" };
             format!("ERR {what} is not compatible with WITHDIST, WITHHASH and WITHCOORD options")
@@ -218,7 +218,7 @@ impl Query {
 }
 
 /// A member in the area.
-struct Found<'z> {
+struct GeoMatch<'z> {
     /// In the unit of the query; 0 if the distance is not needed.
     distance: f64,
     score: f64,
@@ -235,7 +235,7 @@ impl Query {
         self.order.or_else(|| (self.count.is_some() && !self.any).then_some(Order::Nearest))
     }
 
-    fn run<'z>(&self, zset: &'z ZSetValue) -> Vec<Found<'z>> {
+    fn run<'z>(&self, zset: &'z ZSetValue) -> Vec<GeoMatch<'z>> {
         let (Some(center), Some(shape)) = (self.center, &self.shape) else { return Vec::new() };
         let mut found = self.members_in(zset, &Area::new(center, shape));
         let count = self.count.unwrap_or(usize::MAX).min(found.len());
@@ -247,14 +247,14 @@ impl Query {
     }
 
     /// Returns the members in the area, ordered by geohash within each part of the area.
-    fn members_in<'z>(&self, zset: &'z ZSetValue, area: &Area<'_>) -> Vec<Found<'z>> {
+    fn members_in<'z>(&self, zset: &'z ZSetValue, area: &Area<'_>) -> Vec<GeoMatch<'z>> {
         let enough = if self.any { self.count.unwrap_or(usize::MAX) } else { usize::MAX };
         let wanted = self.wants_distances();
         let mut found = Vec::new();
         for range in area.ranges() {
             for (member, score) in zset.range(zset.ranks_by_score(&range)) {
                 if let Some(distance) = area.distance(score, wanted) {
-                    found.push(Found { distance, score, member });
+                    found.push(GeoMatch { distance, score, member });
                     if found.len() >= enough {
                         return found;
                     }
@@ -264,7 +264,7 @@ impl Query {
         found
     }
 
-    fn reply(&self, reply: &mut Reply<'_>, found: &[Found<'_>]) {
+    fn reply(&self, reply: &mut Reply<'_>, found: &[GeoMatch<'_>]) {
         let details = [self.with_dist, self.with_hash, self.with_coord];
         let details = details.into_iter().filter(|with| *with).count();
         reply.array(found.len());
@@ -288,8 +288,8 @@ impl Query {
 
 /// Sorts the first `count` members to the front. If all are sorted, members at the same distance keep their
 /// order.
-fn sort(found: &mut [Found<'_>], order: Order, count: usize) {
-    let compare = |a: &Found<'_>, b: &Found<'_>| {
+fn sort(found: &mut [GeoMatch<'_>], order: Order, count: usize) {
+    let compare = |a: &GeoMatch<'_>, b: &GeoMatch<'_>| {
         let (low, high) = if order == Order::Nearest { (a, b) } else { (b, a) };
         low.distance.total_cmp(&high.distance)
     };
@@ -300,8 +300,8 @@ fn sort(found: &mut [Found<'_>], order: Order, count: usize) {
     }
 }
 
-fn search(cx: &mut Cx<'_>, args: &mut Args<'_>, form: Form) -> HandlerResult {
-    let target = if form == (Form::Search { stores: true }) { Some(args.key()?) } else { None };
+fn search(cx: &mut Cx<'_>, args: &mut Args<'_>, form: CommandSyntax) -> HandlerResult {
+    let target = if form == (CommandSyntax::Search { stores: true }) { Some(args.key()?) } else { None };
     let key = args.key()?;
     let identity = cx.settings.identity;
     let limits = &cx.settings.limits;
@@ -318,7 +318,7 @@ fn search(cx: &mut Cx<'_>, args: &mut Args<'_>, form: Form) -> HandlerResult {
         let score = if query.store_dist { one.distance } else { one.score };
         result.insert(one.member.text(&mut itoa::Buffer::new()), score, limits);
     }
-    let event = if matches!(form, Form::Search { .. }) { "geosearchstore" } else { "georadiusstore" };
+    let event = if matches!(form, CommandSyntax::Search { .. }) { "geosearchstore" } else { "georadiusstore" };
     store_result(cx, target, result, event);
     if query.is_polygon() || args.argv().tail(2).iter().any(is_unusual_number) {
         log_contents(cx, target);
@@ -345,27 +345,27 @@ fn repeated_destination<const FIRST: usize>(argv: Argv<'_>, f: &mut dyn FnMut(us
 }
 
 fn georadius(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    search(cx, args, Form::Radius { by_member: false, read_only: false })
+    search(cx, args, CommandSyntax::Radius { by_member: false, read_only: false })
 }
 
 fn georadius_ro(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    search(cx, args, Form::Radius { by_member: false, read_only: true })
+    search(cx, args, CommandSyntax::Radius { by_member: false, read_only: true })
 }
 
 fn georadiusbymember(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    search(cx, args, Form::Radius { by_member: true, read_only: false })
+    search(cx, args, CommandSyntax::Radius { by_member: true, read_only: false })
 }
 
 fn georadiusbymember_ro(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    search(cx, args, Form::Radius { by_member: true, read_only: true })
+    search(cx, args, CommandSyntax::Radius { by_member: true, read_only: true })
 }
 
 fn geosearch(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    search(cx, args, Form::Search { stores: false })
+    search(cx, args, CommandSyntax::Search { stores: false })
 }
 
 fn geosearchstore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    search(cx, args, Form::Search { stores: true })
+    search(cx, args, CommandSyntax::Search { stores: true })
 }
 
 pub(crate) const COMMANDS: &[CommandSpec] = &[
