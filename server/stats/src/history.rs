@@ -23,7 +23,7 @@ pub struct Traffic {
 
 /// A point-in-time sample of the node's load.
 #[derive(Clone, Copy, Default)]
-pub struct Reading {
+pub struct LoadSample {
     pub steady_ms: i64,
     pub is_master: bool,
     pub memory_bytes: u64,
@@ -38,9 +38,9 @@ pub struct Reading {
     pub traffic: Traffic,
 }
 
-impl Reading {
+impl LoadSample {
     /// Returns the increase of a counter per second. A counter that has decreased was reset, and counts from 0.
-    pub fn rate_since(&self, earlier: &Reading, counter: fn(&Traffic) -> u64) -> f64 {
+    pub fn rate_since(&self, earlier: &LoadSample, counter: fn(&Traffic) -> u64) -> f64 {
         let (before, after) = (counter(&earlier.traffic), counter(&self.traffic));
         let elapsed_ms = (self.steady_ms - earlier.steady_ms).max(1);
         after.checked_sub(before).unwrap_or(after) as f64 * 1000.0 / elapsed_ms as f64
@@ -48,11 +48,11 @@ impl Reading {
 }
 
 #[derive(Default)]
-pub struct History(Mutex<VecDeque<Reading>>);
+pub struct History(Mutex<VecDeque<LoadSample>>);
 
 impl History {
     /// Must be called every [`HISTORY_PERIOD_MS`].
-    pub fn record(&self, reading: Reading) {
+    pub fn record(&self, reading: LoadSample) {
         let mut readings = self.0.lock();
         if readings.len() == READINGS_MAX {
             readings.pop_front();
@@ -65,7 +65,7 @@ impl History {
     }
 
     /// Returns the readings, oldest first.
-    pub fn readings(&self) -> Vec<Reading> {
+    pub fn readings(&self) -> Vec<LoadSample> {
         self.0.lock().iter().copied().collect()
     }
 }
@@ -74,8 +74,8 @@ impl History {
 mod tests {
     use super::*;
 
-    fn reading(steady_ms: i64, commands: u64) -> Reading {
-        Reading { steady_ms, traffic: Traffic { commands, ..Traffic::default() }, ..Reading::default() }
+    fn reading(steady_ms: i64, commands: u64) -> LoadSample {
+        LoadSample { steady_ms, traffic: Traffic { commands, ..Traffic::default() }, ..LoadSample::default() }
     }
 
     #[test]

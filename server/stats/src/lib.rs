@@ -18,7 +18,7 @@ mod transfer;
 pub use commandlog::LogKind;
 pub use expiry::ExpirySample;
 pub use histogram::Distribution;
-pub use history::{HISTORY_PERIOD_MS, READINGS_MAX, Reading, Traffic};
+pub use history::{HISTORY_PERIOD_MS, READINGS_MAX, LoadSample, Traffic};
 pub use slots::SlotCounters;
 
 use command_table::table;
@@ -73,7 +73,7 @@ pub struct CommandStats {
 
 /// The duration of a thread's cycles: batches of commands, or iterations of `cron`.
 #[derive(Default)]
-pub struct Cycles {
+pub struct CycleStats {
     pub count: Counter,
     pub nanos: Counter,
     /// The maximum number of commands in a cycle.
@@ -83,7 +83,7 @@ pub struct Cycles {
     commands_before: Counter,
 }
 
-impl Cycles {
+impl CycleStats {
     /// Records the end of a cycle.
     #[inline]
     pub fn end(&self, stats: &ThreadStats, took: Duration) {
@@ -121,7 +121,7 @@ pub struct ThreadStats {
     pub changes: Counter,
     pub output_limit_disconnections: Counter,
     pub query_limit_disconnections: Counter,
-    pub cycles: Cycles,
+    pub cycles: CycleStats,
     /// The total running time of commands.
     pub command_nanos: Counter,
     /// The running time of the `cron` thread.
@@ -159,7 +159,7 @@ impl ThreadStats {
         Counter::reset_all(&[&self.repl_in_bytes, &self.repl_out_bytes]);
         Counter::reset_all(&[&self.output_limit_disconnections, &self.query_limit_disconnections]);
         Counter::reset_all(&[&self.command_nanos, &self.cron_nanos, &self.aof_nanos]);
-        let Cycles { count, nanos, commands_max, nanos_max, commands_before } = &self.cycles;
+        let CycleStats { count, nanos, commands_max, nanos_max, commands_before } = &self.cycles;
         Counter::reset_all(&[count, nanos, commands_max, nanos_max, commands_before]);
     }
 

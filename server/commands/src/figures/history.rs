@@ -5,11 +5,11 @@ use super::Source;
 use super::replication::Failovers;
 use super::values::Decimal;
 use os::clock;
-use stats::{Reading, Traffic};
+use stats::{LoadSample, Traffic};
 
 figures! {
     /// One history sample. Rates are relative to the previous sample, so the first sample has none.
-    pub struct Sample(number: usize, reading: &Reading, earlier: Option<&Reading>, now_ms: i64) with {
+    pub struct Sample(number: usize, reading: &LoadSample, earlier: Option<&LoadSample>, now_ms: i64) with {
         let rate = |counter: fn(&Traffic) -> u64| earlier.map(|earlier| Decimal(reading.rate_since(earlier, counter)));
     } {
         number: u64 = number as u64 => plain().names_line("sample");

@@ -3,7 +3,7 @@
 use command_table::table;
 use node::Server;
 use os::{limits, memory};
-use stats::{Reading, Stats, Traffic};
+use stats::{LoadSample, Stats, Traffic};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use survey::{MONITORING_COMMANDS, REDIRECTS};
@@ -29,7 +29,7 @@ impl Recorder {
         let replicas = server.replication.replicas();
         let calls = calls(stats);
         let online = replicas.iter().filter(|replica| replica.is_online());
-        stats.history.record(Reading {
+        stats.history.record(LoadSample {
             steady_ms: now_ms,
             is_master: !server.replication.is_replica(),
             memory_bytes: memory::used_bytes(),
