@@ -27,17 +27,17 @@ mod seal;
 mod writing;
 
 pub use mark::SyncMark;
-pub use rewrite::Rewrite;
+pub use rewrite::RewriteStatus;
 pub use seal::Seal;
 
-use crate::saves::Saves;
+use crate::saves::SaveState;
 use crate::snapshot::Snapshots;
 use config::{Config, Settings};
 use os::clock;
 use parking_lot::{Condvar, Mutex};
 use persistence::aof::AofNames;
 use persistence::storage::{self, Storage};
-use rewrite_state::{Phase, RewriteState};
+use rewrite_state::{RewritePhase, RewriteState};
 use session::{Gate, Mailboxes, Shared};
 use stats::Stats;
 use std::io;
@@ -46,7 +46,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use store::Dataset;
 use threads::{Bell, ExclusiveProof, Locked, PartMutex};
 use write_log::ReplyGate;
-use writing::Core;
+use writing::OpenAof;
 
 /// The AOF of this server.
 pub struct Aof {
@@ -55,10 +55,10 @@ pub struct Aof {
     stats: Arc<Stats>,
     gate: Arc<Gate>,
     mailboxes: Arc<Mailboxes>,
-    saves: Arc<Saves>,
+    saves: Arc<SaveState>,
     snapshots: Arc<Snapshots>,
     replies: ReplyGate,
-    core: PartMutex<Option<Core>>,
+    core: PartMutex<Option<OpenAof>>,
     /// Held during a sync. The `aof-sync` thread syncs without holding `core`; other threads hold both locks.
     syncing: PartMutex<()>,
     /// Wakes the `aof` thread.
@@ -111,7 +111,7 @@ impl Aof {
     pub(crate) fn new(
         shared: &Shared,
         data: Arc<Dataset>,
-        saves: Arc<Saves>,
+        saves: Arc<SaveState>,
         snapshots: Arc<Snapshots>,
     ) -> Aof {
         Aof {
@@ -178,20 +178,20 @@ impl Aof {
     }
 
     /// Waits for any running sync to finish, then locks the file.
-    fn lock_idle(&self) -> (Locked<'_, ()>, Locked<'_, Option<Core>>) {
+    fn lock_idle(&self) -> (Locked<'_, ()>, Locked<'_, Option<OpenAof>>) {
         let syncing = self.syncing.lock();
         (syncing, self.core.lock())
     }
 
     pub fn is_rewriting(&self) -> bool {
-        self.rewrite.phase() == Some(Phase::InProgress)
+        self.rewrite.phase() == Some(RewritePhase::InProgress)
     }
 
     /// Whether a rewrite is pending: it is waiting for another snapshot, or a failed rewrite left the AOF without a
     /// base.
     pub fn is_scheduled(&self, settings: &Settings) -> bool {
         match self.rewrite.phase() {
-            Some(phase) => phase == Phase::Scheduled,
+            Some(phase) => phase == RewritePhase::Scheduled,
             None => {
                 let lacks_base = settings.appendonly && self.durable_offset().is_none();
                 lacks_base && self.last_rewrite_failed.load(Ordering::Relaxed)
@@ -242,7 +242,7 @@ impl Aof {
 
     /// Like [`Aof::finish`], for an orderly shutdown: also writes the replication position, so that a restart
     /// can continue with a partial resync.
-    pub fn finish_for_good(&self, proof: ExclusiveProof<'_>) -> io::Result<()> {
+    pub fn finish_for_shutdown(&self, proof: ExclusiveProof<'_>) -> io::Result<()> {
         if let Some(core) = &mut *self.lock_idle().1 {
             core.drain(self)?;
             if let Some(position) = self.data.position(proof) {
@@ -261,7 +261,7 @@ impl Aof {
         core.as_mut().map_or(Ok(()), |core| core.drain(self))?;
         self.data.log().restart_at(proof, offset);
         if let Some(core) = core.as_mut() {
-        core.went_back(self);
+        core.handle_log_truncation(self);
         }
         Ok(())
     }

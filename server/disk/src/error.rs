@@ -114,7 +114,7 @@ impl LoadError {
     }
 
     /// Whether `check-config` can hit this error even though a real startup would succeed.
-    pub fn is_of_check(&self) -> bool {
+    pub fn is_check_only(&self) -> bool {
         matches!(self, LoadError::NotRehearsed { .. } | LoadError::NotApplied { kind: ErrorKind::Memory, .. })
     }
 
@@ -130,7 +130,7 @@ impl LoadError {
     }
 
     /// Whether the input ended early or could not be read, as opposed to having invalid contents.
-    pub fn is_of_input(&self) -> bool {
+    pub fn is_input_error(&self) -> bool {
         use rdb::RdbError::{Eof, Io};
         matches!(self, LoadError::Io(_) | LoadError::Rdb(rdb::LoadError::Rdb(Eof { .. } | Io { .. })))
     }

@@ -18,13 +18,13 @@ mod snapshot;
 mod aof;
 mod old_files;
 
-pub use aof::{Aof, Rewrite, Seal, SyncMark, aof_names};
+pub use aof::{Aof, RewriteStatus, Seal, SyncMark, aof_names};
 pub use dialect::warn_if_ambiguous;
 pub use error::LoadError;
-pub use old_files::{BACKUP_MARK, Preserved, Worth, marked_old_files, require_data_files};
+pub use old_files::{BACKUP_MARK, Preserved, FileRetention, marked_old_files, require_data_files};
 pub use saves::has_data;
 pub use snapshot::{
-    DatasetLoader, Encoding, Loaded, Purpose, Recipient, SlotSnapshots, SnapshotFormat, Staged,
+    DatasetLoader, Encoding, RdbMetadata, SnapshotPurpose, Recipient, SlotSnapshots, SnapshotFormat, StagedDataset,
 };
 
 use config::Config;
@@ -43,7 +43,7 @@ pub struct Disk {
     scripts: Arc<Scripts>,
     aof: aof::Aof,
     snapshots: Arc<snapshot::Snapshots>,
-    saves: Arc<saves::Saves>,
+    saves: Arc<saves::SaveState>,
     old_files: old_files::OldFiles,
     /// Set only by `check-config`.
     pub key_filter: OnceLock<KeyFilter>,
@@ -56,10 +56,10 @@ impl Disk {
     reader!(scripts: &Arc<Scripts>);
     reader!(aof: &Aof);
     reader!(snapshots: &Arc<snapshot::Snapshots>);
-    reader!(saves: &saves::Saves);
+    reader!(saves: &saves::SaveState);
 
     pub fn new(shared: &Shared, data: Arc<Dataset>, scripts: Arc<Scripts>, now_ms: i64) -> Disk {
-        let saves = Arc::new(saves::Saves::new(now_ms));
+        let saves = Arc::new(saves::SaveState::new(now_ms));
         let snapshots =
             Arc::new(snapshot::Snapshots::new(shared, data.clone(), scripts.clone(), saves.clone()));
         let aof = aof::Aof::new(shared, data.clone(), saves.clone(), snapshots.clone());

@@ -23,13 +23,13 @@ use threads::ExclusiveProof;
 
 /// The marker file that an operator creates to declare the data files in the same directory authoritative.
 pub const BACKUP_MARK: &str = "this-backup-is-right";
-/// The marker file of a [`Worth::Superseded`] set. It contains the Unix time at which the files were set aside.
+/// The marker file of a [`FileRetention::Superseded`] set. It contains the Unix time at which the files were set aside.
 const SUPERSEDED_MARK: &str = "superseded";
 const SAVE_POLL: Duration = Duration::from_millis(10);
 
 /// How important it is to keep a set of files. The least important set is removed first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Worth {
+pub enum FileRetention {
     /// The master has a later state of the same dataset. Most restarts leave such a set, but so does a rollback.
     Superseded,
     /// This may be the only copy of the data.
@@ -37,14 +37,14 @@ pub enum Worth {
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct OldSet {
-    worth: Worth,
+struct OldFileSet {
+    retention: FileRetention,
     /// The directory's numeric suffix. `u64::MAX` for the newest set, which has no suffix.
     number: u64,
     path: PathBuf,
 }
 
-impl OldSet {
+impl OldFileSet {
     /// Returns the metadata of the data files.
     fn metadata(&self) -> impl Iterator<Item = Metadata> {
         let names = files_of_set(&self.path).unwrap_or_default();
@@ -81,8 +81,8 @@ impl Disk {
         let sets = old_sets(&settings);
         let totals = Preserved {
             sets: sets.len() as u64,
-            unique_sets: sets.iter().filter(|set| set.worth == Worth::Unique).count() as u64,
-            bytes: sets.iter().flat_map(OldSet::metadata).map(|file| file.len()).sum(),
+            unique_sets: sets.iter().filter(|set| set.retention == FileRetention::Unique).count() as u64,
+            bytes: sets.iter().flat_map(OldFileSet::metadata).map(|file| file.len()).sum(),
         };
         *self.old_files.totals.lock() = totals;
         result
@@ -106,11 +106,11 @@ impl Disk {
     }
 
     /// Sets the data files aside. Returns their directory, or `None` if there are no files.
-    pub fn keep_old_files(&self, proof: ExclusiveProof<'_>, worth: Worth) -> io::Result<Option<PathBuf>> {
+    pub fn keep_old_files(&self, proof: ExclusiveProof<'_>, retention: FileRetention) -> io::Result<Option<PathBuf>> {
         // Repeated restarts from the same files must not push other sets over the limit.
-        let keep = |settings: &Settings| match set_with_current_files(settings, worth)? {
+        let keep = |settings: &Settings| match set_with_current_files(settings, retention)? {
             Some(path) => Ok(Some(path)),
-            None => set_aside(settings, worth),
+            None => set_aside(settings, retention),
         };
         self.aof.freeze_files(proof, || self.change_sets(keep))
     }
@@ -129,14 +129,14 @@ impl Disk {
 }
 
 /// Returns the newest set if it has links to all current data files, and at least this worth.
-fn set_with_current_files(settings: &Settings, worth: Worth) -> io::Result<Option<PathBuf>> {
+fn set_with_current_files(settings: &Settings, retention: FileRetention) -> io::Result<Option<PathBuf>> {
     let names = data_files(settings, &settings.dir)?;
     let set = newest(settings);
     let has_all = names.iter().all(|name| is_same_file(&settings.dir.join(name), &set.join(name)));
-    Ok((has_all && !names.is_empty() && worth_of(&set) >= worth).then_some(set))
+    Ok((has_all && !names.is_empty() && worth_of(&set) >= retention).then_some(set))
 }
 
-fn set_aside(settings: &Settings, worth: Worth) -> io::Result<Option<PathBuf>> {
+fn set_aside(settings: &Settings, retention: FileRetention) -> io::Result<Option<PathBuf>> {
     let names = data_files(settings, &settings.dir)?;
     if names.is_empty() {
         return Ok(None);
@@ -144,7 +144,7 @@ fn set_aside(settings: &Settings, worth: Worth) -> io::Result<Option<PathBuf>> {
     let (newest, temporary) = (newest(settings), temporary(settings));
     remove(&temporary)?;
     link_all(&names, &settings.dir, &temporary).inspect_err(|_| drop(remove(&temporary)))?;
-    if worth == Worth::Superseded {
+    if retention == FileRetention::Superseded {
         fs::write(temporary.join(SUPERSEDED_MARK), format!("{}\n", clock::now_ms() / 1000))?;
     }
     number_newest(settings)?;
@@ -237,7 +237,7 @@ fn link_all(names: &[PathBuf], from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// Returns the sets of this node, the least valuable first.
-fn old_sets(settings: &Settings) -> Vec<OldSet> {
+fn old_sets(settings: &Settings) -> Vec<OldFileSet> {
     let newest = newest(settings);
     let of_path = |path: PathBuf| {
         let number = match path.extension() {
@@ -245,7 +245,7 @@ fn old_sets(settings: &Settings) -> Vec<OldSet> {
             None => u64::MAX,
             Some(number) => number.to_str()?.parse().ok()?,
         };
-        Some(OldSet { worth: worth_of(&path), number, path })
+        Some(OldFileSet { retention: worth_of(&path), number, path })
     };
     let entries = fs::read_dir(&settings.dir).into_iter().flatten().flatten();
     let mut sets = Vec::from_iter(entries.filter_map(|entry| of_path(entry.path())));
@@ -253,8 +253,8 @@ fn old_sets(settings: &Settings) -> Vec<OldSet> {
     sets
 }
 
-fn worth_of(set: &Path) -> Worth {
-    if set.join(SUPERSEDED_MARK).exists() { Worth::Superseded } else { Worth::Unique }
+fn worth_of(set: &Path) -> FileRetention {
+    if set.join(SUPERSEDED_MARK).exists() { FileRetention::Superseded } else { FileRetention::Unique }
 }
 
 /// Returns the path of the newest set. The name includes the port, because servers can share a directory.

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
 use store::History;
 
 #[derive(Default)]
-pub struct Saves {
+pub struct SaveState {
     pub(crate) last_save_ms: AtomicI64,
     pub(crate) last_bgsave_ok: AtomicBool,
     /// Whether a BGSAVE has hit a disk error since the last successful save. A save aborted for lack of memory does not
@@ -64,7 +64,7 @@ impl LoadProgress {
     }
 }
 
-impl Saves {
+impl SaveState {
     reader!(atomic last_save_ms: i64);
     reader!(atomic last_bgsave_ok: bool);
     reader!(atomic aof_write_ok: bool);
@@ -75,12 +75,12 @@ impl Saves {
     reader!(loading: &LoadProgress);
     reader!(dialect: &FolderDialect);
 
-    pub(crate) fn new(now_ms: i64) -> Saves {
-        Saves {
+    pub(crate) fn new(now_ms: i64) -> SaveState {
+        SaveState {
             last_save_ms: AtomicI64::new(now_ms),
             last_bgsave_ok: AtomicBool::new(true),
             aof_write_ok: AtomicBool::new(true),
-            ..Saves::default()
+            ..SaveState::default()
         }
     }
 

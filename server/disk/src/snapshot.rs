@@ -22,14 +22,14 @@ mod progress;
 mod slots;
 mod writer;
 
-pub use format::{Encoding, Purpose, Recipient, SnapshotFormat};
-pub use load::{DatasetLoader, Loaded, Staged};
+pub use format::{Encoding, SnapshotPurpose, Recipient, SnapshotFormat};
+pub use load::{DatasetLoader, RdbMetadata, StagedDataset};
 pub(crate) use progress::Progress;
 pub use slots::SlotSnapshots;
 
 use crate::Disk;
-use crate::saves::Saves;
-use collector::Collector;
+use crate::saves::SaveState;
+use collector::KeyCollector;
 use config::{Config, Settings};
 use keyspace::compression::DictionaryContent;
 use keyspace::{SlotSaver, SnapshotId};
@@ -61,7 +61,7 @@ pub struct Snapshots {
     gate: Arc<Gate>,
     mailboxes: Arc<Mailboxes>,
     scripts: Arc<Scripts>,
-    saves: Arc<Saves>,
+    saves: Arc<SaveState>,
     queue: Mutex<Option<mpsc::Sender<Job>>>,
     /// The running BGSAVE is not needed any more, and must not replace the RDB file.
     save_cancelled: AtomicBool,
@@ -71,7 +71,7 @@ pub struct Snapshots {
     /// while it creates or renames one.
     ended: Mutex<bool>,
     /// The running background snapshots: at most one full snapshot, which has an ID, plus any for slot migrations.
-    running: Mutex<Vec<(Option<SnapshotId>, Arc<Collector>)>>,
+    running: Mutex<Vec<(Option<SnapshotId>, Arc<KeyCollector>)>>,
     /// A job is running.
     busy: AtomicBool,
     is_writing_alone: AtomicBool,
@@ -85,7 +85,7 @@ impl Snapshots {
         shared: &Shared,
         data: Arc<Dataset>,
         scripts: Arc<Scripts>,
-        saves: Arc<Saves>,
+        saves: Arc<SaveState>,
     ) -> Snapshots {
         Snapshots {
             data,
@@ -159,7 +159,7 @@ impl Snapshots {
         }
     }
 
-    fn note_ended(&self, collector: &Arc<Collector>) {
+    fn note_ended(&self, collector: &Arc<KeyCollector>) {
         self.running.lock().retain(|(_, other)| !Arc::ptr_eq(other, collector));
     }
 
@@ -201,7 +201,7 @@ impl Disk {
 }
 
 /// The state of the server at the beginning of a snapshot, apart from the keys.
-struct Moment {
+struct SnapshotContext {
     settings: Arc<Settings>,
     dialect: Dialect,
     head: SavedBy,
@@ -209,13 +209,13 @@ struct Moment {
     indexes: Catalog,
     restore_note: Option<Vec<u8>>,
     dictionary: Option<DictionaryContent>,
-    collector: Arc<Collector>,
+    collector: Arc<KeyCollector>,
     /// The number of keys. `None` while another thread loads the dataset.
     keys: Option<usize>,
 }
 
 /// How a snapshot gets its keys.
-enum Walk<'w> {
+enum TraversalMode<'w> {
     /// The snapshot has no keys.
     None,
     /// Commands continue, and save a slot before they change it. The walk stops when `is_wanted` returns false.
@@ -254,17 +254,17 @@ impl Snapshots {
         self.stats.count_snapshot(paused_at.elapsed());
         drop(exclusive);
         let walk = match format.purpose {
-            Purpose::FunctionsForReplicas => Walk::None,
-            _ => Walk::BesideCommands { id, is_wanted: &is_wanted },
+            SnapshotPurpose::FunctionsForReplicas => TraversalMode::None,
+            _ => TraversalMode::BesideCommands { id, is_wanted: &is_wanted },
         };
         let result = create(begun).and_then(|out| self.write(&moment, &walk, out));
         self.data.keyspace().end_snapshot(id);
         self.note_ended(&moment.collector);
         moment.collector.close();
-        if result.is_err() || matches!(walk, Walk::None) {
+        if result.is_err() || matches!(walk, TraversalMode::None) {
             self.data.keyspace().tidy_after_snapshot();
         }
-        self.progress.end(format.purpose == Purpose::AofBase);
+        self.progress.end(format.purpose == SnapshotPurpose::AofBase);
         result
     }
 
@@ -274,7 +274,7 @@ impl Snapshots {
         // Use a separate `Progress`, because INFO may be reporting on a background snapshot.
         let result = self.write(
             &self.moment(sole, format, self.encoding_for(format), Arc::default()),
-            &Walk::Alone,
+            &TraversalMode::Alone,
             out,
         );
         self.is_writing_alone.store(false, Ordering::Relaxed);
@@ -288,13 +288,13 @@ impl Snapshots {
         format: &SnapshotFormat,
         encoding: Encoding,
         progress: Arc<Progress>,
-    ) -> Moment {
+    ) -> SnapshotContext {
         let settings = self.config.settings_shared();
         let keys = self.data.keyspace().len();
         progress.begin(keys as u64);
-        Moment {
+        SnapshotContext {
             keys: (!self.data.loading().is_alone()).then_some(keys),
-            collector: Collector::new(format.encoder(encoding, &settings), progress),
+            collector: KeyCollector::new(format.encoder(encoding, &settings), progress),
             head: self.saved_by(sole, format),
             libraries: self.scripts.libraries.current(),
             indexes: self.data.indexes().current().catalog.clone(),
@@ -306,8 +306,8 @@ impl Snapshots {
     }
 
     /// Writes a snapshot to `out`: the header, the search indexes, the functions and the keys.
-    fn write<W: Write>(&self, moment: &Moment, walk: &Walk<'_>, out: W) -> io::Result<W> {
-        let Moment { settings, dialect, head, libraries, indexes, restore_note, dictionary, collector, keys } =
+    fn write<W: Write>(&self, moment: &SnapshotContext, walk: &TraversalMode<'_>, out: W) -> io::Result<W> {
+        let SnapshotContext { settings, dialect, head, libraries, indexes, restore_note, dictionary, collector, keys } =
             moment;
         let mut writer = SnapshotWriter::new(collector.encoder, out, *dialect, settings.rdb_checksum)?;
         writer.head(head, settings.aof_timestamp_enabled)?;
@@ -315,7 +315,7 @@ impl Snapshots {
             writer.indexes(&indexes.encode())?;
         }
         restore_note.iter().try_for_each(|note| writer.restore_note(note))?;
-        if let Some(dictionary) = dictionary.as_ref().filter(|_| !matches!(walk, Walk::None)) {
+        if let Some(dictionary) = dictionary.as_ref().filter(|_| !matches!(walk, TraversalMode::None)) {
             writer.dictionary(dictionary)?;
         }
         libraries.iter().try_for_each(|library| writer.function(&library.body))?;
@@ -325,8 +325,8 @@ impl Snapshots {
             collector.drain(keyspace, &mut writer, &mut current_db, delay, pause)
         };
         match *walk {
-            Walk::None => return writer.finish(),
-            Walk::BesideCommands { id, is_wanted } => {
+            TraversalMode::None => return writer.finish(),
+            TraversalMode::BesideCommands { id, is_wanted } => {
                 let mut throttle = Throttle::new(self.gate.threads());
                 let mut result = Ok(());
                 // Saves the slots that commands have not saved. After each one, the closure writes the queue.
@@ -338,7 +338,7 @@ impl Snapshots {
                 // Commands may have added keys after the last slot.
                 write_queue(is_wanted, &mut || _ = throttle.pause_if_due())?;
             }
-            Walk::Alone => {
+            TraversalMode::Alone => {
                 for db in keyspace.dbs() {
                     for slot in keyspace.used_slots(&[db.index()]) {
                         let mut cursor = Some(0);

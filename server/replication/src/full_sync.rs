@@ -23,7 +23,7 @@
 use crate::Replication;
 use crate::payload::MARK_LEN;
 use crate::replica::ReplicaState;
-use disk::{Encoding, Purpose, Recipient, SnapshotFormat};
+use disk::{Encoding, SnapshotPurpose, Recipient, SnapshotFormat};
 use os::{Socket, clock, log, random, write_some};
 use parking_lot::Mutex;
 use persistence::Dialect;
@@ -450,7 +450,7 @@ impl Replication {
 }
 
 fn snapshot_format(kind: SnapshotKind) -> SnapshotFormat {
-    let purpose = if kind.functions_only { Purpose::FunctionsForReplicas } else { Purpose::Replicas };
+    let purpose = if kind.functions_only { SnapshotPurpose::FunctionsForReplicas } else { SnapshotPurpose::Replicas };
     SnapshotFormat { recipient: kind.recipient, purpose, is_commands: false }
 }
 

@@ -8,7 +8,7 @@ use crate::attempt::{LinkAttempt, sync_error};
 use crate::recorder::LoadedFiles;
 use crate::target::SyncConsent;
 use config::strerror;
-use disk::{BACKUP_MARK, Worth};
+use disk::{BACKUP_MARK, FileRetention};
 use os::log;
 use protocol::lineage::{Lineage, Relation, Start};
 use std::io::{self, ErrorKind};
@@ -116,10 +116,10 @@ impl LinkAttempt<'_> {
         if facts.master != MasterData::HasAllWrites {
             replication.disk.save_before_keeping();
         }
-        let worth = if reason == Reason::Superseded { Worth::Superseded } else { Worth::Unique };
+        let retention = if reason == Reason::Superseded { FileRetention::Superseded } else { FileRetention::Unique };
         let why = reason.text(&format!("{}:{}", self.master.host, self.master.port));
         let exclusive = self.enter_exclusive()?;
-        match replication.set_files_aside(exclusive.proof(), worth, &why) {
+        match replication.set_files_aside(exclusive.proof(), retention, &why) {
             // No sync can change the files in a read-only directory.
             Err(error)
                 if !has_consent
@@ -152,12 +152,12 @@ impl Replication {
         self.target.lock().loaded.as_master = false;
         let why = "This node has keys of slots that belong to other masters, and deletes them.";
         // The error is logged. The keys must go anyway, because the slots could return.
-        let _ = self.set_files_aside(proof, Worth::Unique, why);
+        let _ = self.set_files_aside(proof, FileRetention::Unique, why);
     }
 
     /// Sets the files aside, and logs how to bring them back.
-    fn set_files_aside(&self, proof: ExclusiveProof<'_>, worth: Worth, why: &str) -> io::Result<()> {
-        let kept = self.disk.keep_old_files(proof, worth);
+    fn set_files_aside(&self, proof: ExclusiveProof<'_>, retention: FileRetention, why: &str) -> io::Result<()> {
+        let kept = self.disk.keep_old_files(proof, retention);
         log::warning(&match &kept {
             Ok(Some(path)) => format!(
                 "{why} Its old files are kept in {}. If they are the right ones, mark them with a file named {BACKUP_MARK}, \

@@ -17,7 +17,7 @@ use crate::payload::{SnapshotFileError, MARK_LEN, PrefixHookReader, receive_exac
 use crate::target::SyncConsent;
 use crate::wire::keeping_alive;
 use config::{DisklessLoad, strerror};
-use disk::{LoadError, Loaded, Staged};
+use disk::{LoadError, RdbMetadata, StagedDataset};
 use os::{log, memory, random, supervised};
 use peers::Peer;
 use persistence::index_catalog::{Catalog, Kind};
@@ -124,7 +124,7 @@ impl LinkAttempt<'_> {
     /// Records that a snapshot cannot be loaded, unless reading the input failed. `source` is included in the message.
     fn unloadable(&self, error: &LoadError, source: &str) -> io::Error {
         let text = format!("Failed trying to load the MASTER synchronization DB{source}: {error}");
-        if !error.is_of_input()
+        if !error.is_input_error()
             && let Ok(mut target) = self.lock_target()
         {
             target.fail(text.clone());
@@ -231,7 +231,7 @@ impl LinkAttempt<'_> {
     }
 
     /// Schedules a BGSAVE if the master's snapshot, which is now the RDB file, is not in the data directory's dialect.
-    fn keep_dialect(&self, loaded: &Loaded) {
+    fn keep_dialect(&self, loaded: &RdbMetadata) {
         let saves = self.replication.disk.saves();
         let settings = self.replication.settings();
         let own = saves.dialect().get(&settings);
@@ -352,7 +352,7 @@ impl LinkAttempt<'_> {
     }
 
     /// Continues the master's replication history at the offset of the snapshot.
-    fn take_over_history(&self, exclusive: &mut Exclusive<'_>, sync: &FullSync, loaded: &Loaded) {
+    fn take_over_history(&self, exclusive: &mut Exclusive<'_>, sync: &FullSync, loaded: &RdbMetadata) {
         let replication = self.replication;
         let position = sync.position.clone().or_else(|| loaded.replication.point());
         let (replid, offset) = position.unwrap_or_else(|| (random::hex(40), 0));
@@ -390,7 +390,7 @@ fn read_staged(
     wire: &mut Peer<'_>,
     payload_end: &PayloadEnd,
     after_head: &mut dyn FnMut() -> io::Result<()>,
-) -> io::Result<(Staged, Loaded, Vec<u8>)> {
+) -> io::Result<(StagedDataset, RdbMetadata, Vec<u8>)> {
     let len = match payload_end {
         PayloadEnd::Length(len) => *len,
         // The master sends nothing after the marker before this node has acknowledged the snapshot.

@@ -65,9 +65,9 @@ fn cancel_bgsave(cx: &mut Cx<'_>) -> HandlerResult {
 
 fn bgrewriteaof(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     match cx.server.disk.aof().ask_for_rewrite(cx.in_transaction) {
-        disk::Rewrite::Started => cx.reply.simple("Background append only file rewriting started"),
-        disk::Rewrite::Scheduled => cx.reply.simple("Background append only file rewriting scheduled"),
-        disk::Rewrite::UnderWay => {
+        disk::RewriteStatus::Started => cx.reply.simple("Background append only file rewriting started"),
+        disk::RewriteStatus::Scheduled => cx.reply.simple("Background append only file rewriting scheduled"),
+        disk::RewriteStatus::UnderWay => {
             return Err(ReplyError::fixed("ERR Background append only file rewriting already in progress"));
         }
     }

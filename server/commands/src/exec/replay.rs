@@ -4,7 +4,7 @@ use super::json_replay::JsonReplay;
 use crate::exec::{Batch, Executor, Invocation, Outcome, Replies, SpecialAccess};
 use command_table::{Command, Flags, table};
 use config::Settings;
-use disk::{BACKUP_MARK, DatasetLoader, LoadError, Seal, SyncMark, Worth, aof_names};
+use disk::{BACKUP_MARK, DatasetLoader, LoadError, Seal, SyncMark, FileRetention, aof_names};
 use keyspace::Db;
 use node::Server;
 use os::{clock, log};
@@ -111,7 +111,7 @@ impl<'a, S: Storage> Loader<'a, S> {
             ))
         };
         if json.warning().is_some()
-            && let Some(path) = self.server.disk.keep_old_files(proof, Worth::Unique).map_err(explain)?
+            && let Some(path) = self.server.disk.keep_old_files(proof, FileRetention::Unique).map_err(explain)?
         {
             log::warning(&format!(
                 "The original files are kept in {}. To load them again, create the file {BACKUP_MARK} there, and restart \
@@ -178,10 +178,10 @@ impl<'a, S: Storage> Loader<'a, S> {
                 self.server.data.resume_history(exclusive.proof(), &seal.position, seal.is_shared);
                 AofEnding::Sealed
             }
-            Some(seal) if seal.shows_edit(&writer) => AofEnding::Edited,
+            Some(seal) if seal.detects_edit(&writer) => AofEnding::Edited,
             _ => AofEnding::Open,
         };
-        let is_cut = SyncMark::shows_cut(&self.settings, &writer);
+        let is_cut = SyncMark::detects_truncation(&self.settings, &writer);
         self.record_json_rules(exclusive.proof(), &mut writer)?;
         let manifest = writer.manifest();
         if let Some(base) = manifest.base.as_ref().filter(|_| !had_base) {
@@ -392,7 +392,7 @@ impl<'a, S: Storage> Loader<'a, S> {
     }
 
     /// Continues the replication history in which the RDB file was saved, so that partial resyncs are possible.
-    fn resume_history(&self, loaded: &disk::Loaded) -> Option<Position> {
+    fn resume_history(&self, loaded: &disk::RdbMetadata) -> Option<Position> {
         let (replid, offset) = loaded.replication.point().filter(|(id, _)| id.len() == 40)?;
         let position = Position { replid, offset, stream_db: loaded.replication.stream_db };
         self.server.data.resume_history(self.server.gate.enter_exclusive().proof(), &position, true);

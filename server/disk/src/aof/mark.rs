@@ -22,7 +22,7 @@ pub struct SyncMark(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    end: End,
+    end: SyncedPosition,
     /// `None` while the mark is not maintained, or after an error.
     file: Option<Arc<File>>,
     is_synced: bool,
@@ -30,7 +30,7 @@ struct State {
 
 /// The end of the synced part of the AOF.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-struct End {
+struct SyncedPosition {
     /// The sequence number of the last increment.
     increment: u64,
     bytes: u64,
@@ -38,9 +38,9 @@ struct End {
 
 impl SyncMark {
     /// Whether the AOF that `writer` has just opened is shorter than the length that the previous process synced.
-    pub fn shows_cut(settings: &Settings, writer: &AofWriter<Disk>) -> bool {
+    pub fn detects_truncation(settings: &Settings, writer: &AofWriter<Disk>) -> bool {
         match fs::read_to_string(path(settings)) {
-            Ok(text) => End::parse(&text).is_none_or(|marked| End::of(writer) < marked),
+            Ok(text) => SyncedPosition::parse(&text).is_none_or(|marked| SyncedPosition::of(writer) < marked),
             Err(error) => error.kind() != io::ErrorKind::NotFound,
         }
     }
@@ -54,7 +54,7 @@ impl SyncMark {
     }
 
     pub(super) fn advance(&self, writer: &AofWriter<Disk>) {
-        let end = End::of(writer);
+        let end = SyncedPosition::of(writer);
         let mut state = self.0.lock();
         if !writer.is_waiting() && end != state.end {
             (state.end, state.is_synced) = (end, false);
@@ -85,17 +85,17 @@ impl SyncMark {
     }
 }
 
-impl End {
-    fn of(writer: &AofWriter<Disk>) -> End {
-        End {
+impl SyncedPosition {
+    fn of(writer: &AofWriter<Disk>) -> SyncedPosition {
+        SyncedPosition {
             increment: writer.manifest().incrs.last().map_or(0, |last| last.seq),
             bytes: writer.synced_bytes(),
         }
     }
 
-    fn parse(text: &str) -> Option<End> {
+    fn parse(text: &str) -> Option<SyncedPosition> {
         let (increment, bytes) = text.strip_suffix('\n')?.split_once(' ')?;
-        Some(End { increment: increment.parse().ok()?, bytes: bytes.parse().ok()? })
+        Some(SyncedPosition { increment: increment.parse().ok()?, bytes: bytes.parse().ok()? })
     }
 
     fn write(self, file: &File) -> io::Result<()> {

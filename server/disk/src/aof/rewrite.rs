@@ -1,8 +1,8 @@
 //! AOF rewrites: when they start, and how they run. Switching the AOF on and off.
 
-use super::rewrite_state::Phase;
-use super::seal::Sealer;
-use super::writing::Core;
+use super::rewrite_state::RewritePhase;
+use super::seal::SealWriter;
+use super::writing::OpenAof;
 use super::{Aof, aof_names, remove_temporary};
 use crate::snapshot::SnapshotFormat;
 use crate::write_back::{WriteBack, drop_cache};
@@ -25,7 +25,7 @@ const RETRY_MS: i64 = 5_000;
 
 /// The result of a request for a rewrite.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Rewrite {
+pub enum RewriteStatus {
     Started,
     /// The rewrite starts when the running snapshot has ended.
     Scheduled,
@@ -34,7 +34,7 @@ pub enum Rewrite {
 }
 
 /// The temporary base of a rewrite.
-struct Base {
+struct TemporaryBase {
     is_rdb: bool,
     checksum: AofChecksum,
     unlogged_writes: u64,
@@ -43,11 +43,11 @@ struct Base {
 impl Aof {
     /// Starts a rewrite unless one is running or scheduled. Set `later` if the caller has exclusive access: the rewrite
     /// cannot start until that is released.
-    pub fn ask_for_rewrite(&self, later: bool) -> Rewrite {
-        let phase = if later || self.must_wait() { Phase::Scheduled } else { Phase::InProgress };
-        let Some(number) = self.rewrite.request(phase) else { return Rewrite::UnderWay };
+    pub fn ask_for_rewrite(&self, later: bool) -> RewriteStatus {
+        let phase = if later || self.must_wait() { RewritePhase::Scheduled } else { RewritePhase::InProgress };
+        let Some(number) = self.rewrite.request(phase) else { return RewriteStatus::UnderWay };
         self.snapshots.submit(move |disk| disk.aof.run_rewrite(number));
-        if phase == Phase::Scheduled { Rewrite::Scheduled } else { Rewrite::Started }
+        if phase == RewritePhase::Scheduled { RewriteStatus::Scheduled } else { RewriteStatus::Started }
     }
 
     /// Counts a client write on a writable replica. Such a write has no replication offset, so only a rewrite can
@@ -108,7 +108,7 @@ impl Aof {
 
     /// Returns the open AOF for rewrite `number`. Fails if the AOF has been disabled since the request, even if it is
     /// enabled again.
-    fn rewritten<'a>(&self, core: &'a mut Option<Core>, number: u64) -> io::Result<&'a mut Core> {
+    fn rewritten<'a>(&self, core: &'a mut Option<OpenAof>, number: u64) -> io::Result<&'a mut OpenAof> {
         core.as_mut()
             .filter(|_| self.rewrite.is_wanted(number))
             .ok_or_else(|| io::Error::other("the AOF was switched off"))
@@ -120,7 +120,7 @@ impl Aof {
         }
         self.close_failed();
         // Syncs most of the data now, so that less is left to sync while replies to writes wait.
-        self.sync_beside(false)?;
+        self.sync_concurrently(false)?;
         if !self.is_open() {
             let writer = self.open_waiting()?;
             let exclusive = self.gate.enter_exclusive();
@@ -178,7 +178,7 @@ impl Aof {
     }
 
     /// Makes the temporary base the base of the AOF. It replaces all files before the current increment.
-    fn install_base(&self, number: u64, base: &Base) -> io::Result<()> {
+    fn install_base(&self, number: u64, base: &TemporaryBase) -> io::Result<()> {
         let settings = self.config.settings_shared();
         // Syncs are blocked during the switch, and freeing the old files' blocks is slow. Holding the files open defers
         // that until they are closed.
@@ -191,7 +191,7 @@ impl Aof {
         for file in &old_files {
         drop_cache(file, || _ = throttle.pause_if_due());
         }
-        self.sync_beside(false)?;
+        self.sync_concurrently(false)?;
         let (_idle, mut locked) = self.lock_idle();
         let core = self.rewritten(&mut locked, number)?;
         core.writer.set_rdb_base(base.is_rdb);
@@ -206,7 +206,7 @@ impl Aof {
         core.writer.end_switch(switch);
         core.gets_new_base = false;
         // The last seal's checksum covers the old files, so a new seal is needed.
-        core.sealer = Sealer::default();
+        core.sealer = SealWriter::default();
         let removed = removed?;
         log::notice("Background AOF rewrite terminated with success");
         if let Some(base) = &core.writer.manifest().base {
@@ -242,7 +242,7 @@ impl Aof {
     }
 
     /// Writes the dataset to a temporary base, while new writes go to a new increment.
-    fn write_base(&self, number: u64) -> io::Result<Base> {
+    fn write_base(&self, number: u64) -> io::Result<TemporaryBase> {
         let format = SnapshotFormat::aof_base(&self.config.settings_shared());
         let unlogged_writes = self.unlogged_writes.load(Ordering::Relaxed);
         let begin = |_: &mut session::Exclusive<'_>| {
@@ -255,10 +255,10 @@ impl Aof {
             Ok((idle, locked))
         };
         // Commands run again, but the locks keep their writes out of the old increment.
-        let create = |(_idle, mut locked): (_, Locked<'_, Option<Core>>)| {
+        let create = |(_idle, mut locked): (_, Locked<'_, Option<OpenAof>>)| {
             let core = self.rewritten(&mut locked, number)?;
             self.switch_files(|| core.writer.rotate(None))?;
-            core.sealer = Sealer::default();
+            core.sealer = SealWriter::default();
             core.all_synced(self);
             log::notice(&format!(
                 "Creating AOF incr file {} on background rewrite",
@@ -272,7 +272,7 @@ impl Aof {
         base.inner.file.sync()?;
         let name = aof_names(&self.config.settings_shared()).temporary_base();
         log::notice(&format!("Successfully created the temporary AOF base file {name}"));
-        Ok(Base { is_rdb: !format.is_commands, checksum: base.checksum, unlogged_writes })
+        Ok(TemporaryBase { is_rdb: !format.is_commands, checksum: base.checksum, unlogged_writes })
     }
 
     /// Writes the log to the AOF, then calls `link` while the files cannot change. Later writes go to a new increment,
@@ -283,7 +283,7 @@ impl Aof {
         link: impl FnOnce() -> io::Result<R>,
     ) -> io::Result<R> {
         let (_idle, mut locked) = self.lock_idle();
-        let is_appending = |core: &&mut Core| !core.writer.is_waiting() && !core.writer.is_poisoned();
+        let is_appending = |core: &&mut OpenAof| !core.writer.is_waiting() && !core.writer.is_poisoned();
         let Some(core) = locked.as_mut().filter(is_appending) else { return link() };
         core.drain(self)?;
         let linked = link()?;
@@ -291,7 +291,7 @@ impl Aof {
         self.rewrite.cancel();
         self.switch_files(|| core.writer.rotate(None))?;
         self.data.log().forget_db();
-        (core.pending, core.sealer) = (self.select_of_stream(), Sealer::default());
+        (core.pending, core.sealer) = (self.select_of_stream(), SealWriter::default());
         core.all_synced(self);
         Ok(linked)
     }
@@ -303,7 +303,7 @@ impl Aof {
         remove_temporary(&settings, AofNames::temporary_base);
         let (_idle, mut core) = self.lock_idle();
         let is_useless =
-            |core: &Core| core.writer.is_waiting() && (!settings.appendonly || core.writer.is_poisoned());
+            |core: &OpenAof| core.writer.is_waiting() && (!settings.appendonly || core.writer.is_poisoned());
         if core.as_ref().is_some_and(is_useless) {
             *core = None;
             self.close_waiting(&settings);
@@ -349,7 +349,7 @@ impl Aof {
                 },
             )?;
         }
-        if self.ask_for_rewrite(false) == Rewrite::Scheduled {
+        if self.ask_for_rewrite(false) == RewriteStatus::Scheduled {
             log::notice(
                 "AOF was enabled while a snapshot is running. An AOF background was scheduled to follow it.",
             );

@@ -19,13 +19,13 @@ pub(super) struct RewriteState(Mutex<State>);
 struct State {
     /// The number of the last requested rewrite.
     last: u64,
-    wanted: Option<(u64, Phase)>,
+    wanted: Option<(u64, RewritePhase)>,
     /// The rewrite that is running, even if it was cancelled.
     running: Option<u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Phase {
+pub(super) enum RewritePhase {
     /// Another snapshot must end first.
     Scheduled,
     InProgress,
@@ -33,7 +33,7 @@ pub(super) enum Phase {
 
 impl RewriteState {
     /// Requests a rewrite. Returns its number, or `None` if another one is wanted.
-    pub(super) fn request(&self, phase: Phase) -> Option<u64> {
+    pub(super) fn request(&self, phase: RewritePhase) -> Option<u64> {
         let mut state = self.0.lock();
         if state.wanted.is_some() {
             return None;
@@ -48,7 +48,7 @@ impl RewriteState {
         let mut state = self.0.lock();
         let is_wanted = state.is_wanted(number);
         if is_wanted {
-            state.wanted = Some((number, Phase::InProgress));
+            state.wanted = Some((number, RewritePhase::InProgress));
             state.running = Some(number);
         }
         is_wanted
@@ -73,7 +73,7 @@ impl RewriteState {
     }
 
     /// Returns the phase of the wanted rewrite.
-    pub(super) fn phase(&self) -> Option<Phase> {
+    pub(super) fn phase(&self) -> Option<RewritePhase> {
         self.0.lock().wanted.map(|(_, phase)| phase)
     }
 
@@ -102,14 +102,14 @@ mod tests {
     #[test]
     fn the_end_of_a_cancelled_rewrite_does_not_end_the_next_one() {
         let rewrites = RewriteState::default();
-        let first = rewrites.request(Phase::InProgress).expect("the first request");
+        let first = rewrites.request(RewritePhase::InProgress).expect("the first request");
         assert!(rewrites.begin(first));
-        assert_eq!(rewrites.request(Phase::InProgress), None, "one at a time");
+        assert_eq!(rewrites.request(RewritePhase::InProgress), None, "one at a time");
         rewrites.cancel();
         assert!(rewrites.is_running() && !rewrites.is_running_wanted());
-        let second = rewrites.request(Phase::Scheduled).expect("the first one is cancelled");
+        let second = rewrites.request(RewritePhase::Scheduled).expect("the first one is cancelled");
         rewrites.end(first);
-        assert!(rewrites.phase() == Some(Phase::Scheduled));
+        assert!(rewrites.phase() == Some(RewritePhase::Scheduled));
         assert!(rewrites.begin(second) && !rewrites.begin(first));
         rewrites.end(second);
         assert!(rewrites.phase().is_none() && !rewrites.is_running());

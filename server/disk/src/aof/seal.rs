@@ -22,19 +22,19 @@ const CHECKSUM_LEN: usize = 8;
 
 /// Writes the seals of the current increment.
 #[derive(Default)]
-pub(super) struct Sealer {
-    last: Option<Written>,
+pub(super) struct SealWriter {
+    last: Option<WrittenSeal>,
 }
 
 #[derive(Clone, Copy)]
-struct Written {
+struct WrittenSeal {
     id_version: u64,
     offset: u64,
     /// The size of the file after the seal.
     file_bytes: u64,
 }
 
-impl Sealer {
+impl SealWriter {
     /// Whether the file needs a seal even if no commands are written.
     pub(super) fn is_due(&self, writer: &AofWriter<Disk>, history: &History) -> bool {
         history.shared_id_version().is_some_and(|version| {
@@ -72,7 +72,7 @@ impl Sealer {
             end_line(out, checksum);
             Ok(())
         })?;
-        self.last = Some(Written { id_version, offset, file_bytes: writer.size_bytes() });
+        self.last = Some(WrittenSeal { id_version, offset, file_bytes: writer.size_bytes() });
         Ok(())
     }
 
@@ -87,7 +87,7 @@ impl Sealer {
             write!(out, "{FINAL}{replid} {offset} {stream_db} {checksum:08x} {SIGN}\r\n")
         })?;
         self.last =
-            self.last.map(|last| Written { offset: *offset, file_bytes: writer.size_bytes(), ..last });
+            self.last.map(|last| WrittenSeal { offset: *offset, file_bytes: writer.size_bytes(), ..last });
         Ok(())
     }
 }
@@ -178,7 +178,7 @@ impl Seal {
 
     /// Whether the AOF ends with this seal, but the preceding bytes do not match its checksum. Has the same
     /// precondition as [`Seal::is_valid`].
-    pub fn shows_edit(&self, writer: &AofWriter<Disk>) -> bool {
+    pub fn detects_edit(&self, writer: &AofWriter<Disk>) -> bool {
         self.end == writer.size_bytes() && !self.is_valid(writer)
     }
 }

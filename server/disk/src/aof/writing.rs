@@ -1,6 +1,6 @@
 //! Writing the log to the file, and syncing it.
 
-use super::seal::Sealer;
+use super::seal::SealWriter;
 use super::{Aof, aof_names};
 use config::{AppendFsync, Settings, strerror};
 use keyspace::compression::DictionaryContent;
@@ -51,9 +51,9 @@ const WRITE_FAILED: &str = "Error writing to the AOF file";
 const SYNC_FAILED: &str = "Fail to fsync the AOF file";
 
 /// The file that is being written, and the position in the log.
-pub(super) struct Core {
+pub(super) struct OpenAof {
     pub(super) writer: AofWriter<storage::Disk>,
-    pub(super) sealer: Sealer,
+    pub(super) sealer: SealWriter,
     cursor: Cursor,
     /// Bytes that were read from the log, but not written yet.
     pub(super) pending: Vec<u8>,
@@ -88,7 +88,7 @@ pub(super) struct Core {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Step {
+enum WriteStepResult {
     /// No file is open.
     Nothing,
     Done,
@@ -117,9 +117,9 @@ impl Aof {
         self.data.log().forget_db();
         let end = self.data.log().end();
         let cursor = self.data.log().cursor_at(end).map_err(|_| io::Error::other("the log has moved"))?;
-        let core = Core {
+        let core = OpenAof {
             writer,
-            sealer: Sealer::default(),
+            sealer: SealWriter::default(),
             cursor,
             pending: self.select_of_stream(),
             pending_memory: QUEUED.charge(0),
@@ -154,15 +154,15 @@ impl Aof {
         loop {
             let began = clock::monotonic();
             let step = self.step();
-            if step != Step::Nothing {
+            if step != WriteStepResult::Nothing {
                 stats.aof_nanos.add(began.elapsed().as_nanos() as u64);
             }
             match step {
-                Step::More => {}
-                Step::Busy => std::thread::sleep(PACE),
-                Step::Failed => std::thread::sleep(RETRY),
-                Step::Nothing if !self.config.settings().appendonly => self.write_bell.wait(Duration::MAX),
-                Step::Done | Step::Nothing => self.write_bell.wait(IDLE),
+                WriteStepResult::More => {}
+                WriteStepResult::Busy => std::thread::sleep(PACE),
+                WriteStepResult::Failed => std::thread::sleep(RETRY),
+                WriteStepResult::Nothing if !self.config.settings().appendonly => self.write_bell.wait(Duration::MAX),
+                WriteStepResult::Done | WriteStepResult::Nothing => self.write_bell.wait(IDLE),
             }
         }
     }
@@ -172,7 +172,7 @@ impl Aof {
         loop {
             self.sync_bell.wait(Duration::MAX);
             // The `aof` thread reports errors.
-            let _ = self.sync_beside(true);
+            let _ = self.sync_concurrently(true);
         }
     }
 
@@ -217,7 +217,7 @@ impl Aof {
     /// Waits until everything logged so far is in the file, and optionally syncs it. Does nothing without an AOF.
     pub fn catch_up(&self, must_sync: bool) -> io::Result<()> {
         let end = self.data.log().end();
-        let is_behind = |core: &Core| core.written_offset < end.min(self.data.log().end());
+        let is_behind = |core: &OpenAof| core.written_offset < end.min(self.data.log().end());
         while self.core.lock().as_ref().is_some_and(is_behind) {
             if !self.saves.aof_write_ok.load(Ordering::Relaxed) {
                 return Err(io::Error::other(WRITE_FAILED));
@@ -225,11 +225,11 @@ impl Aof {
             self.write_bell.notify();
             std::thread::sleep(Duration::from_micros(200));
         }
-        if must_sync { self.sync_beside(false) } else { Ok(()) }
+        if must_sync { self.sync_concurrently(false) } else { Ok(()) }
     }
 
     /// Runs one iteration of the `aof` thread.
-    fn step(&self) -> Step {
+    fn step(&self) -> WriteStepResult {
         let syncs_itself = self.config.settings().appendfsync == AppendFsync::Always;
         let _syncing = syncs_itself.then(|| self.syncing.lock());
         let mut core = self.core.lock();
@@ -238,7 +238,7 @@ impl Aof {
         let Some(core) = &mut *core else {
             self.release_replies(&settings, None);
             self.note_progress();
-            return Step::Nothing;
+            return WriteStepResult::Nothing;
         };
         // A thread that appends entries after this point either writes them itself or wakes this thread.
         let now = clock::monotonic();
@@ -270,15 +270,15 @@ impl Aof {
         core.note_delay(self, now);
         self.release_replies(&settings, Some(core));
         match result {
-            Err(_) => Step::Failed,
-            Ok(()) if core.written_offset < end => Step::More,
-            Ok(()) if core.syncing_since.is_some() && core.has_slack => Step::Busy,
-            Ok(()) => Step::Done,
+            Err(_) => WriteStepResult::Failed,
+            Ok(()) if core.written_offset < end => WriteStepResult::More,
+            Ok(()) if core.syncing_since.is_some() && core.has_slack => WriteStepResult::Busy,
+            Ok(()) => WriteStepResult::Done,
         }
     }
 
     /// Syncs the file without blocking writes. With `when_due`, only if `everysec` requires it.
-    pub(super) fn sync_beside(&self, when_due: bool) -> io::Result<()> {
+    pub(super) fn sync_concurrently(&self, when_due: bool) -> io::Result<()> {
         let _syncing = self.syncing.lock();
         let mut locked = self.core.lock();
         let Some(core) = &mut *locked else { return Ok(()) };
@@ -325,7 +325,7 @@ impl Aof {
     }
 }
 
-impl Core {
+impl OpenAof {
     /// Returns the name of the current increment file.
     pub(super) fn increment_name(&self, aof: &Aof) -> String {
         match self.writer.manifest().incrs.last() {
@@ -444,7 +444,7 @@ impl Core {
     }
 
     /// Updates the offsets after the log has been truncated.
-    pub(super) fn went_back(&mut self, aof: &Aof) {
+    pub(super) fn handle_log_truncation(&mut self, aof: &Aof) {
         self.written_offset = self.cursor.get();
         aof.data.set_aof_offset(Some(self.written_offset));
         aof.durable.fetch_min(self.written_offset + 1, Ordering::Release);
@@ -563,7 +563,7 @@ impl Aof {
     /// Releases replies whose writes are in the AOF, as `appendfsync` requires.
     ///
     /// Requires: `core` of [`Aof`] is locked.
-    pub(super) fn release_replies(&self, settings: &Settings, core: Option<&Core>) {
+    pub(super) fn release_replies(&self, settings: &Settings, core: Option<&OpenAof>) {
         if self.open_reply_gate(settings, core) {
             self.mailboxes.post_all(|| Mail::LogMoved);
         }
@@ -571,7 +571,7 @@ impl Aof {
 
     /// Like [`Aof::release_replies`], but does not wake the IO threads. Returns whether they must be woken.
     #[must_use]
-    fn open_reply_gate(&self, settings: &Settings, core: Option<&Core>) -> bool {
+    fn open_reply_gate(&self, settings: &Settings, core: Option<&OpenAof>) -> bool {
         let has_failed = !self.saves.aof_write_ok.load(Ordering::Relaxed);
         let up_to = match (settings.appendfsync, core) {
             _ if !settings.appendonly => u64::MAX,

@@ -4,7 +4,7 @@
 //! whole, and is deleted only after it has loaded.
 
 use super::{
-    BACKUP_MARK, FileId, Worth, data_files, files_of_set, id_of, link_all, number_newest, old_sets,
+    BACKUP_MARK, FileId, FileRetention, data_files, files_of_set, id_of, link_all, number_newest, old_sets,
     remove_set, set_aside,
 };
 use crate::{Disk, LoadError};
@@ -102,7 +102,7 @@ fn begin_revert(settings: &Settings) -> io::Result<Option<Revert>> {
     let chosen = id_of(&set);
     // If the load preserves files, it must not reuse the chosen set, which is deleted afterward.
     number_newest(settings)?;
-    let replaced = set_aside(settings, Worth::Unique)?;
+    let replaced = set_aside(settings, FileRetention::Unique)?;
     if let Some(path) = &replaced {
         log::warning(&format!("The files that they replace are kept in {}", path.display()));
     }

@@ -1,9 +1,9 @@
 //! When preserved sets are deleted.
 //!
-//! **Invariant:** a [unique](Worth::Unique) set is deleted only if there are too many, or if a write has run out of disk
+//! **Invariant:** a [unique](FileRetention::Unique) set is deleted only if there are too many, or if a write has run out of disk
 //! space and the deletion makes room for a snapshot. An estimate can delete only a superseded set.
 
-use super::{BACKUP_MARK, OldSet, SUPERSEDED_MARK, Worth, file_id, old_sets, remove, remove_set, temporary};
+use super::{BACKUP_MARK, OldFileSet, SUPERSEDED_MARK, FileRetention, file_id, old_sets, remove, remove_set, temporary};
 use crate::Disk;
 use crate::snapshot::{SnapshotFormat, Snapshots};
 use config::Settings;
@@ -27,7 +27,7 @@ impl Disk {
             // A crash may have interrupted the creation or deletion of a set.
             let _ = remove(&temporary(settings));
             let (mut superseded, unique): (Vec<_>, Vec<_>) =
-                unmarked_sets(settings).into_iter().partition(|set| set.worth == Worth::Superseded);
+                unmarked_sets(settings).into_iter().partition(|set| set.retention == FileRetention::Superseded);
             for set in unique.iter().rev().skip(UNIQUE_SETS_MAX) {
                 delete(settings, set, &format!("there are {UNIQUE_SETS_MAX} newer sets with unique data"));
             }
@@ -90,12 +90,12 @@ impl Write for ByteCounter {
 }
 
 /// Returns the sets that no operator has marked for a revert, the least valuable first.
-fn unmarked_sets(settings: &Settings) -> Vec<OldSet> {
+fn unmarked_sets(settings: &Settings) -> Vec<OldFileSet> {
     old_sets(settings).into_iter().filter(|set| !set.path.join(BACKUP_MARK).exists()).collect()
 }
 
 /// Returns the sets whose deletion frees `bytes`, or none if that is impossible. Requires: the least valuable is first.
-fn sets_to_free(mut sets: Vec<OldSet>, bytes: u64) -> Vec<OldSet> {
+fn sets_to_free(mut sets: Vec<OldFileSet>, bytes: u64) -> Vec<OldFileSet> {
     if freed_bytes(&sets) < bytes {
         return Vec::new();
     }
@@ -108,10 +108,10 @@ fn sets_to_free(mut sets: Vec<OldSet>, bytes: u64) -> Vec<OldSet> {
 }
 
 /// Returns the size of the files that have no hard links outside these sets.
-fn freed_bytes<'a>(sets: impl IntoIterator<Item = &'a OldSet>) -> u64 {
+fn freed_bytes<'a>(sets: impl IntoIterator<Item = &'a OldFileSet>) -> u64 {
     let mut links = BTreeMap::new();
     let mut bytes = 0;
-    for file in sets.into_iter().flat_map(OldSet::metadata) {
+    for file in sets.into_iter().flat_map(OldFileSet::metadata) {
         let count = links.entry(file_id(&file)).or_insert(0);
         *count += 1;
         if *count == file.nlink() {
@@ -128,12 +128,12 @@ fn missing_bytes(settings: &Settings, needed_bytes: u64) -> u64 {
     needed_bytes.saturating_sub(free_bytes.try_into().unwrap_or(u64::MAX))
 }
 
-fn age_seconds(superseded: &OldSet) -> i64 {
+fn age_seconds(superseded: &OldFileSet) -> i64 {
     let since = fs::read_to_string(superseded.path.join(SUPERSEDED_MARK)).unwrap_or_default();
     since.trim().parse().map_or(0, |since| (clock::now_ms() / 1000).saturating_sub(since))
 }
 
-fn delete(settings: &Settings, set: &OldSet, reason: &str) {
+fn delete(settings: &Settings, set: &OldFileSet, reason: &str) {
     if remove_set(settings, &set.path).is_ok() {
         log::warning(&format!("{} was removed, because {reason}", set.path.display()));
     }

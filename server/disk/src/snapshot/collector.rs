@@ -2,7 +2,7 @@
 //!
 //! The queue's memory counts as [work in progress](os::work_memory). The size of encoded keys is known. A large value
 //! is shared with the keyspace, so it costs only the parts that commands have since changed or deleted.
-//! [`Collector::measure`] measures those parts.
+//! [`KeyCollector::measure`] measures those parts.
 
 use super::Progress;
 use super::writer::{KeyEncoder, SnapshotWriter};
@@ -38,17 +38,17 @@ const COPIES_PER_WRITE: usize = 8;
 const WRITE_BUFFER_BYTES: usize = 320 * 1024;
 
 /// Encodes the keys of slots, on any thread, and keeps them in a queue until they are written.
-pub(super) struct Collector {
+pub(super) struct KeyCollector {
     pub encoder: KeyEncoder,
     pub progress: Arc<Progress>,
     /// The thread that visits all slots. If another thread saves a slot, it is about to change it.
     snapshot_thread: ThreadId,
-    /// `None` after [`Collector::close`].
+    /// `None` after [`KeyCollector::close`].
     queue: Mutex<Option<Queue>>,
     /// The large values that may still share parts with the keyspace.
     shared: Mutex<Vec<Weak<LargeValue>>>,
     /// The flushed slots whose memory is not known yet.
-    unmeasured: Mutex<Vec<Weak<Flushed>>>,
+    unmeasured: Mutex<Vec<Weak<FlushedSlotEntry>>>,
     /// The number of keys received so far.
     keys: AtomicUsize,
     /// The memory that per-slot bookkeeping has added to [`SNAPSHOT`].
@@ -60,7 +60,7 @@ pub(super) struct Collector {
 struct Queue {
     chunks: VecDeque<Chunk>,
     /// Slots taken over from a flush. Their keys are encoded only when `chunks` is empty.
-    flushed: Vec<Arc<Flushed>>,
+    flushed: Vec<Arc<FlushedSlotEntry>>,
 }
 
 /// An entry of the queue.
@@ -69,7 +69,7 @@ enum Chunk {
     Large(Arc<LargeValue>),
 }
 
-type Flushed = Mutex<(FlushedSlot, Charge)>;
+type FlushedSlotEntry = Mutex<(FlushedSlot, Charge)>;
 
 /// Keys of one database with small values.
 struct SmallValues {
@@ -138,7 +138,7 @@ impl LargeValue {
     fn charge(&self, unshared_bytes: usize) {
         let (own, shared) = &mut *self.charges.lock();
         /// The fixed overhead: this struct, the object, reference counts, and the entries in the queue and in
-        /// [`Collector::shared`].
+        /// [`KeyCollector::shared`].
         const OWN_BYTES: usize = size_of::<LargeValue>() + size_of::<Object>() + 2 * size_of::<Chunk>() + 48;
         own.set(unshared_bytes + OWN_BYTES + self.key.len());
         shared.set(self.whole_bytes.saturating_sub(unshared_bytes));
@@ -159,9 +159,9 @@ impl LargeValue {
     }
 }
 
-impl Collector {
-    pub(super) fn new(encoder: KeyEncoder, progress: Arc<Progress>) -> Arc<Collector> {
-        Arc::new(Collector {
+impl KeyCollector {
+    pub(super) fn new(encoder: KeyEncoder, progress: Arc<Progress>) -> Arc<KeyCollector> {
+        Arc::new(KeyCollector {
             encoder,
             progress,
             snapshot_thread: std::thread::current().id(),
@@ -179,7 +179,7 @@ impl Collector {
         self.keys.load(Relaxed)
     }
 
-    /// Frees the queue. Further keys are ignored, and [`Collector::drain`] fails.
+    /// Frees the queue. Further keys are ignored, and [`KeyCollector::drain`] fails.
     pub(super) fn close(&self) {
         let queue = self.queue.lock().take();
         drop(queue);
@@ -196,7 +196,7 @@ impl Collector {
         let unmeasured = std::mem::take(&mut *self.unmeasured.lock());
         for flushed in unmeasured.iter().filter_map(Weak::upgrade) {
             let (slot, charge) = &mut *flushed.lock();
-            charge.set(slot.unshared_bytes() + size_of::<Flushed>());
+            charge.set(slot.unshared_bytes() + size_of::<FlushedSlotEntry>());
             added_bytes += charge.bytes() as i64;
         }
         let mut values = std::mem::take(&mut *self.shared.lock());
@@ -328,7 +328,7 @@ impl Queue {
     }
 }
 
-impl SlotSaver for Collector {
+impl SlotSaver for KeyCollector {
     /// Encodes keys of a locked slot, and adds them to the queue.
     fn save(&self, db: usize, slot: Slot, change: Option<Change>, entries: &mut dyn Iterator<Item = &Entry>) {
         let mut small = SmallValues::new(db);
@@ -392,7 +392,7 @@ impl SlotSaver for Collector {
     }
 }
 
-impl Drop for Collector {
+impl Drop for KeyCollector {
     fn drop(&mut self) {
         SNAPSHOT.add(-*self.bookkeeping_bytes.get_mut());
     }

@@ -1,6 +1,6 @@
 //! SAVE and BGSAVE, and the locking around creating or replacing this node's RDB file (`dbfilename`).
 
-use super::{Purpose, Recipient, SnapshotFormat, Snapshots};
+use super::{SnapshotPurpose, Recipient, SnapshotFormat, Snapshots};
 use crate::write_back::WriteBack;
 use config::{Settings, strerror};
 use os::{clock, log};
@@ -13,7 +13,7 @@ use threads::ExclusiveProof;
 
 /// The format of the RDB file of this node.
 const DUMP: SnapshotFormat =
-    SnapshotFormat { recipient: Recipient::OwnFiles, purpose: Purpose::Dump, is_commands: false };
+    SnapshotFormat { recipient: Recipient::OwnFiles, purpose: SnapshotPurpose::Dump, is_commands: false };
 
 impl Snapshots {
     /// Prepares a BGSAVE, so that it appears in INFO and can be canceled even before the `snapshot` thread picks it up.

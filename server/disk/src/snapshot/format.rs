@@ -10,7 +10,7 @@ use threads::SoleAccess;
 /// The format of a snapshot.
 pub struct SnapshotFormat {
     pub recipient: Recipient,
-    pub purpose: Purpose,
+    pub purpose: SnapshotPurpose,
     /// The snapshot consists of commands. Otherwise, it is an RDB file.
     pub is_commands: bool,
 }
@@ -20,7 +20,7 @@ impl SnapshotFormat {
     pub(crate) fn aof_base(settings: &Settings) -> SnapshotFormat {
         SnapshotFormat {
             recipient: Recipient::OwnFiles,
-            purpose: Purpose::AofBase,
+            purpose: SnapshotPurpose::AofBase,
             is_commands: !settings.aof_use_rdb_preamble,
         }
     }
@@ -51,7 +51,7 @@ pub enum Recipient {
 
 /// What a snapshot is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Purpose {
+pub enum SnapshotPurpose {
     /// The RDB file of this node (`dbfilename`).
     Dump,
     /// The base file of the AOF.
@@ -84,9 +84,9 @@ impl Snapshots {
         let folder = &self.saves.dialect;
         let features = match format.purpose {
             _ if format.is_commands => return folder.get(&settings),
-            Purpose::Dump | Purpose::AofBase => return folder.for_file(&settings, self.data.keyspace()),
-            Purpose::FunctionsForReplicas => Features::default(),
-            Purpose::Replicas => Features::of_dataset(self.data.keyspace()),
+            SnapshotPurpose::Dump | SnapshotPurpose::AofBase => return folder.for_file(&settings, self.data.keyspace()),
+            SnapshotPurpose::FunctionsForReplicas => Features::default(),
+            SnapshotPurpose::Replicas => Features::of_dataset(self.data.keyspace()),
         };
         let oldest = |fork| Dialect::Redis70.or_newer(features, fork);
         match format.recipient {
@@ -113,7 +113,7 @@ impl Snapshots {
         let replication =
             has_offset.then(|| ReplicationInfo { id: history.ids().replid, offset: log.end(), stream_db });
         let dialect = self.saves.dialect.get(&self.config.settings_shared());
-        if format.purpose == Purpose::AofBase && (format.is_commands || dialect.fork() == Some(Fork::Valkey))
+        if format.purpose == SnapshotPurpose::AofBase && (format.is_commands || dialect.fork() == Some(Fork::Valkey))
         {
             self.saves.dialect.require_json_marks();
         }
@@ -122,7 +122,7 @@ impl Snapshots {
             ctime_s: clock::now_ms() / 1000,
             used_memory_bytes: os::memory::used_bytes(),
             replication,
-            is_aof_base: format.purpose == Purpose::AofBase,
+            is_aof_base: format.purpose == SnapshotPurpose::AofBase,
         }
     }
 }

@@ -27,11 +27,11 @@ pub(super) struct Inserter<'scope, 'k> {
     replaces: bool,
     batch: Option<Batch<'k>>,
     /// The helper thread. It is spawned for the first full batch, so small files need no thread.
-    helper: Option<Helper<'scope, 'k>>,
+    helper: Option<InserterThread<'scope, 'k>>,
     may_start_helper: bool,
 }
 
-struct Helper<'scope, 'k> {
+struct InserterThread<'scope, 'k> {
     batches: SyncSender<Batch<'k>>,
     thread: ScopedJoinHandle<'scope, Result<(), EntryError>>,
 }
@@ -71,7 +71,7 @@ impl<'scope, 'k> Inserter<'scope, 'k> {
         }
     }
 
-    fn start_helper(&self) -> Option<Helper<'scope, 'k>> {
+    fn start_helper(&self) -> Option<InserterThread<'scope, 'k>> {
         if thread::available_parallelism().map_or(1, NonZero::get) == 1 {
             return None;
         }
@@ -79,11 +79,11 @@ impl<'scope, 'k> Inserter<'scope, 'k> {
         let replaces = self.replaces;
         let work = move || received.into_iter().try_for_each(|batch| insert(batch, replaces));
         let thread = thread::Builder::new().name("inserter".into()).spawn_scoped(self.scope, work).ok()?;
-        Some(Helper { batches, thread })
+        Some(InserterThread { batches, thread })
     }
 
     fn end_helper(&mut self) -> Result<(), EntryError> {
-        let Some(Helper { batches, thread }) = self.helper.take() else { return Ok(()) };
+        let Some(InserterThread { batches, thread }) = self.helper.take() else { return Ok(()) };
         drop(batches);
         thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }

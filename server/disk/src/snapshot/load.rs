@@ -23,7 +23,7 @@ use threads::SoleAccess;
 pub struct DatasetLoader<'s> {
     disk: &'s Disk,
     keyspace: &'s Keyspace,
-    functions: Functions<'s>,
+    functions: FunctionTarget<'s>,
     db: usize,
     now_ms: i64,
     policy: Policy,
@@ -44,20 +44,20 @@ pub struct DatasetLoader<'s> {
 }
 
 /// Where a [`DatasetLoader`] stores functions.
-enum Functions<'s> {
+enum FunctionTarget<'s> {
     /// In the server's live libraries.
     Current(&'s SoleAccess<'s>),
     /// In a separate set that will replace the live libraries later.
-    Staged(&'s mut LibrarySet),
+    StagedDataset(&'s mut LibrarySet),
 }
 
 impl<'s> DatasetLoader<'s> {
     /// Creates a loader that adds to the current dataset.
     pub fn new(disk: &'s Disk, sole: &'s SoleAccess<'s>) -> DatasetLoader<'s> {
-        DatasetLoader::storing_in(disk, disk.data.keyspace(), Functions::Current(sole))
+        DatasetLoader::storing_in(disk, disk.data.keyspace(), FunctionTarget::Current(sole))
     }
 
-    fn storing_in(disk: &'s Disk, keyspace: &'s Keyspace, functions: Functions<'s>) -> DatasetLoader<'s> {
+    fn storing_in(disk: &'s Disk, keyspace: &'s Keyspace, functions: FunctionTarget<'s>) -> DatasetLoader<'s> {
         DatasetLoader {
             disk,
             keyspace,
@@ -86,8 +86,8 @@ impl<'s> DatasetLoader<'s> {
 
     /// Waits for `key-load-delay` after a key.
     fn delay(&mut self) {
-        const KEYS_PER_LOOK: u64 = 256;
-        if self.delay_micros != 0 || self.entries.is_multiple_of(KEYS_PER_LOOK) {
+        const KEYS_PER_CHECK: u64 = 256;
+        if self.delay_micros != 0 || self.entries.is_multiple_of(KEYS_PER_CHECK) {
             self.delay_micros = self.disk.config.settings().key_load_delay_micros;
         }
         self.entries += 1;
@@ -100,17 +100,17 @@ impl<'s> DatasetLoader<'s> {
     }
 
     /// Loads an RDB file. Then records the new keys, logs a summary, and updates INFO and the data directory's dialect.
-    pub fn load(mut self, reader: &mut Reader<'_>) -> Result<Loaded, rdb::LoadError<EntryError>> {
+    pub fn load(mut self, reader: &mut Reader<'_>) -> Result<RdbMetadata, rdb::LoadError<EntryError>> {
         let report = std::thread::scope(|scope| {
             let keyspace = self.keyspace;
             let inserter = Inserter::new(scope, self.replaces);
-            let mut loading = Loading { loader: &mut self, keyspace, inserter };
+            let mut loading = LoaderSink { loader: &mut self, keyspace, inserter };
             let report = rdb::load(reader, &mut loading);
             // As in Redis, keys that were read before an error are kept.
             loading.inserter.finish().map_err(rdb::LoadError::Sink).and(report)
         })?;
         self.disk.data.finish_compressing_loaded(self.keyspace);
-        if let Functions::Current(sole) = self.functions {
+        if let FunctionTarget::Current(sole) = self.functions {
             self.disk.data.indexes().add_loaded(std::mem::take(&mut self.indexes));
             self.disk.data.restore().replace(self.restore_note.take());
             self.disk.data.record_load(sole);
@@ -131,7 +131,7 @@ impl<'s> DatasetLoader<'s> {
             "Done loading RDB, keys loaded: {keys}, keys expired: {}{skipped}.",
             self.expired
         ));
-        Ok(Loaded {
+        Ok(RdbMetadata {
             producer: report.producer,
             written_in: report.dialect,
             replication: self.replication,
@@ -144,13 +144,13 @@ impl<'s> DatasetLoader<'s> {
 }
 
 /// The RDB sink of a running [`DatasetLoader`].
-struct Loading<'l, 's, 'scope, 'k> {
+struct LoaderSink<'l, 's, 'scope, 'k> {
     loader: &'l mut DatasetLoader<'s>,
     keyspace: &'k Keyspace,
     inserter: Inserter<'scope, 'k>,
 }
 
-impl Sink for Loading<'_, '_, '_, '_> {
+impl Sink for LoaderSink<'_, '_, '_, '_> {
     type Error = EntryError;
 
     #[inline]
@@ -199,8 +199,8 @@ impl Sink for Loading<'_, '_, '_, '_> {
     fn function(&mut self, code: Vec<u8>) -> Result<(), EntryError> {
         let scripts = &self.loader.disk.scripts;
         let loaded = match &mut self.loader.functions {
-            Functions::Staged(set) => scripts.load_library(set, &code, self.loader.replaces, None),
-            Functions::Current(sole) => scripts.install_library(sole, &code, self.loader.replaces, None),
+            FunctionTarget::StagedDataset(set) => scripts.load_library(set, &code, self.loader.replaces, None),
+            FunctionTarget::Current(sole) => scripts.install_library(sole, &code, self.loader.replaces, None),
         };
         loaded.map(drop).map_err(EntryError::Library)
     }
@@ -300,7 +300,7 @@ impl Disk {
     }
 
     /// Loads an RDB file into the empty dataset.
-    pub fn load_file(&self, sole: &SoleAccess<'_>, path: &Path) -> Result<Loaded, LoadError> {
+    pub fn load_file(&self, sole: &SoleAccess<'_>, path: &Path) -> Result<RdbMetadata, LoadError> {
         let file = File::open(path)?;
         let len = file.metadata().map_or(0, |metadata| metadata.len());
         let loader = DatasetLoader { expired_keys: Some(Vec::new()), ..DatasetLoader::new(self, sole) };
@@ -326,20 +326,20 @@ impl Disk {
     }
 
     /// Loads an RDB file into a new dataset. Also returns the bytes that were read after its end.
-    pub fn load_staged(&self, source: impl Read) -> Result<(Staged, Loaded, Vec<u8>), LoadError> {
+    pub fn load_staged(&self, source: impl Read) -> Result<(StagedDataset, RdbMetadata, Vec<u8>), LoadError> {
         let databases = self.config.settings().databases;
         let keyspace = Keyspace::with_partitions(databases, self.data.keyspace().partitions());
         keyspace.compression().set_on(self.data.keyspace().compression().is_on());
         let mut libraries = LibrarySet::default();
         let mut reader = Reader::new(source, self.read_options());
         let loader =
-            DatasetLoader::storing_in(self, &keyspace, Functions::Staged(&mut libraries)).keeping_expired();
+            DatasetLoader::storing_in(self, &keyspace, FunctionTarget::StagedDataset(&mut libraries)).keeping_expired();
         self.saves.loading.begin(clock::now_ms(), 0);
         let loaded = loader.load(&mut reader).inspect_err(|error| {
             log::warning(&format!("Internal error in RDB reading offset {}, -> {error}", reader.offset()));
         })?;
         let (leftover, _) = reader.into_parts();
-        Ok((Staged { keyspace, libraries }, loaded, leftover))
+        Ok((StagedDataset { keyspace, libraries }, loaded, leftover))
     }
 }
 
@@ -367,20 +367,20 @@ impl Sink for DryRun<'_> {
 }
 
 /// A loaded dataset that has not yet replaced the current one.
-pub struct Staged {
+pub struct StagedDataset {
     pub keyspace: Keyspace,
     pub libraries: LibrarySet,
 }
 
 /// The metadata of an RDB file.
-pub struct Loaded {
+pub struct RdbMetadata {
     /// The dialect of the server that wrote the file. `written_in` is the dialect in the file's header.
     pub producer: Dialect,
     pub written_in: Dialect,
     pub replication: SavedPosition,
     /// The expired keys that were not loaded, with their databases.
     pub expired: Vec<(usize, Vec<u8>)>,
-    /// The search indexes of a [staged](Staged) dataset.
+    /// The search indexes of a [staged](StagedDataset) dataset.
     pub indexes: Catalog,
     pub graphs: Vec<Vec<u8>>,
     /// The note of an unfinished restore in a staged dataset.

@@ -20,13 +20,13 @@ pub struct Progress {
 #[derive(Default)]
 struct LastSnapshot {
     /// The duration in seconds plus 1. 0 if there was no snapshot.
-    took_s_and_one: AtomicI64,
+    duration_s_plus_one: AtomicI64,
     copied_bytes: AtomicU64,
 }
 
 /// The progress of the running snapshot. All fields are 0 if there is none.
 #[derive(Default)]
-pub struct Now {
+pub struct CurrentProgress {
     pub keys_total: u64,
     pub keys_processed: u64,
     pub copied_bytes: u64,
@@ -34,7 +34,7 @@ pub struct Now {
     pub seconds: i64,
 }
 
-impl Now {
+impl CurrentProgress {
     pub fn percent(&self) -> f64 {
         if self.keys_total == 0 { 0.0 } else { self.keys_processed as f64 * 100.0 / self.keys_total as f64 }
     }
@@ -57,17 +57,17 @@ impl Progress {
         }
         let seconds = (clock::now_ms() - began_ms).max(0) / 1000;
         let past = if is_aof { &self.aof } else { &self.rdb };
-        past.took_s_and_one.store(seconds + 1, Relaxed);
+        past.duration_s_plus_one.store(seconds + 1, Relaxed);
         past.copied_bytes.store(self.copied_bytes.load(Relaxed), Relaxed);
     }
 
-    pub fn now(&self) -> Now {
+    pub fn now(&self) -> CurrentProgress {
         let began_ms = self.began_ms.load(Relaxed);
         if began_ms == 0 {
-            return Now::default();
+            return CurrentProgress::default();
         }
         let copied_bytes = self.copied_bytes.load(Relaxed);
-        Now {
+        CurrentProgress {
             keys_total: self.keys_total.load(Relaxed),
             keys_processed: self.keys_processed.load(Relaxed),
             copied_bytes,
@@ -79,6 +79,6 @@ impl Progress {
     /// Returns the duration of the last snapshot in seconds, or -1, and the bytes that commands had to save.
     pub fn last(&self, is_aof: bool) -> (i64, u64) {
         let past = if is_aof { &self.aof } else { &self.rdb };
-        (past.took_s_and_one.load(Relaxed) - 1, past.copied_bytes.load(Relaxed))
+        (past.duration_s_plus_one.load(Relaxed) - 1, past.copied_bytes.load(Relaxed))
     }
 }

@@ -1,7 +1,7 @@
 //! Single-slot snapshots for slot migration. Each has its own log offset and needs no exclusive access, so these
 //! snapshots and full snapshots never block each other.
 
-use super::collector::Collector;
+use super::collector::KeyCollector;
 use super::pace::delay_keys;
 use super::writer::{KeyEncoder, SnapshotWriter};
 use super::{Progress, Snapshots};
@@ -14,13 +14,13 @@ use store::Throttle;
 /// Snapshots one slot at a time. Must be used on the thread that created it.
 pub struct SlotSnapshots<'s> {
     snapshots: &'s Snapshots,
-    collector: Arc<Collector>,
+    collector: Arc<KeyCollector>,
     throttle: Throttle,
 }
 
 impl Snapshots {
     pub fn of_slots(&self) -> SlotSnapshots<'_> {
-        let collector = Collector::new(KeyEncoder::Migration, Arc::default());
+        let collector = KeyCollector::new(KeyEncoder::Migration, Arc::default());
         self.running.lock().push((None, collector.clone()));
         SlotSnapshots { snapshots: self, collector, throttle: Throttle::new(self.gate.threads()) }
     }

@@ -76,7 +76,7 @@ impl Failure {
 
     fn exit_code(&self) -> i32 {
         match self {
-            Failure::Load(error) if error.is_of_check() => EXIT_INCOMPLETE,
+            Failure::Load(error) if error.is_check_only() => EXIT_INCOMPLETE,
             Failure::TooLarge(_) => EXIT_INCOMPLETE,
             _ => EXIT_FAILURE,
         }

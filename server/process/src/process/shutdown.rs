@@ -289,7 +289,7 @@ impl Attempt<'_> {
         }
         // An error does not prevent the shutdown: another attempt would fail, too, and the disk may be the reason for
         // the shutdown.
-        if let Err(error) = self.server.disk.aof().finish_for_good(proof) {
+        if let Err(error) = self.server.disk.aof().finish_for_shutdown(proof) {
             log::warning(&format!("Error writing the append only file at exit: {error}."));
             is_saved = false;
         }

@@ -44,7 +44,7 @@ pub fn check_aof(args: &[String], is_balas: bool) -> io::Result<i32> {
 fn fails_everywhere(failure: &Failure) -> bool {
     match failure {
         Failure::Start(_) | Failure::TooLarge(_) => false,
-        Failure::Load(error) => !error.is_of_check() && !error.may_depend_on_settings(),
+        Failure::Load(error) => !error.is_check_only() && !error.may_depend_on_settings(),
     }
 }
 
