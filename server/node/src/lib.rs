@@ -11,6 +11,6 @@ mod sentinel;
 mod server;
 
 pub use in_sync::{InSyncReport, run as run_in_sync};
-pub use sentinel::{NotSaved, Sentinel, run as run_sentinel};
+pub use sentinel::{ConfigSaveError, Sentinel, run as run_sentinel};
 pub use server::Server;
-pub use stall::{Cause, Service, Stall, Stalls};
+pub use stall::{StallCause, ServiceLevel, Stall, Stalls};

@@ -5,7 +5,7 @@ use cluster::Cluster;
 use commands::{WriteRefusal, check_writes};
 use config::Settings;
 use hyper::StatusCode;
-use node::{Cause, Server, Service, Stall, Stalls};
+use node::{StallCause, Server, ServiceLevel, Stall, Stalls};
 use os::clock;
 use replication::{LinkState, Replication};
 use session::HoldOwner;
@@ -141,7 +141,7 @@ fn check_role_is_kept(server: &Server) -> Result<(), Obstacle> {
     }
     // Use a fixed threshold, because stock Sentinels do not tell a server how long they wait before a failover.
     let is_stuck = |stall: &Stall| {
-        server.stalls.service() >= Service::Withdrawn && clock::steady_ms() - stall.since_ms >= STUCK_AFTER_MS
+        server.stalls.service() >= ServiceLevel::Withdrawn && clock::steady_ms() - stall.since_ms >= STUCK_AFTER_MS
     };
     server.stalls.check().filter(is_stuck).map_or(Ok(()), |stall| Err(Obstacle::Stalled(stall)))
 }
@@ -155,8 +155,8 @@ fn verdict(result: Result<(), Obstacle>) -> Response {
 
 fn check_stall(stalls: &Stalls) -> Result<(), Obstacle> {
     let Some(stall) = stalls.check() else { return Ok(()) };
-    let counts = stall.cause == Cause::DiskFailed
-        || stalls.service() >= Service::Withdrawn
+    let counts = stall.cause == StallCause::DiskFailed
+        || stalls.service() >= ServiceLevel::Withdrawn
         || clock::steady_ms() - stall.since_ms >= STUCK_AFTER_MS;
     if counts { Err(Obstacle::Stalled(stall)) } else { Ok(()) }
 }

@@ -156,20 +156,20 @@ fn a_user_who_may_only_dump_reads_one_key_at_a_time() {
 type Answer = fn(&[String], &mut Client) -> Value;
 
 /// A proxy that imitates a managed service.
-struct Service {
+struct ServiceLevel {
     address: String,
     is_stopped: Arc<AtomicBool>,
 }
 
-impl Service {
-    fn start(server: &Server, answer: Answer) -> Service {
+impl ServiceLevel {
+    fn start(server: &Server, answer: Answer) -> ServiceLevel {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let service =
-            Service { address: listener.local_addr().unwrap().to_string(), is_stopped: Arc::default() };
+            ServiceLevel { address: listener.local_addr().unwrap().to_string(), is_stopped: Arc::default() };
         let (port, is_stopped) = (server.port, service.is_stopped.clone());
         thread::spawn(move || {
             for stream in listener.incoming().take_while(|_| !is_stopped.load(Ordering::Relaxed)) {
-                thread::spawn(move || Service::serve(stream?, port, answer));
+                thread::spawn(move || ServiceLevel::serve(stream?, port, answer));
             }
         });
         service
@@ -184,7 +184,7 @@ impl Service {
     }
 }
 
-impl Drop for Service {
+impl Drop for ServiceLevel {
     fn drop(&mut self) {
         self.is_stopped.store(true, Ordering::Relaxed);
         let _ = TcpStream::connect(&self.address);
@@ -232,11 +232,11 @@ fn a_scan_that_finds_too_few_keys_is_no_success() {
         _ => server.call(words),
     };
     for answer in [repeats_one_name, loses_values] {
-        let (service, folder) = (Service::start(&server, answer), TempFolder::new());
+        let (service, folder) = (ServiceLevel::start(&server, answer), TempFolder::new());
         let line = format!("backup {} {} --scan --timeout 0", service.address, folder.display());
         assert_output(balas(&line), 1, "only 1 of its 5 keys");
     }
-    let service = Service::start(&server, repeats_one_name);
+    let service = ServiceLevel::start(&server, repeats_one_name);
     assert_output(balas(&format!("diff {} {file} --match 1", service.address)), 2, "only 1 of its 5 keys");
 }
 
@@ -264,7 +264,7 @@ fn evictions_during_the_run_are_reported() {
         server.call(words)
     };
     let server = Server::start(Kind::Stock, &["maxmemory-policy allkeys-random"]);
-    let (service, folder) = (Service::start(&server, evicts), TempFolder::new());
+    let (service, folder) = (ServiceLevel::start(&server, evicts), TempFolder::new());
     assert_output(
         balas(&format!("backup {} {} --scan", service.address, folder.display())),
         0,
@@ -277,7 +277,7 @@ fn evictions_during_the_run_are_reported() {
 fn one_shard_that_poses_as_a_server_is_rejected() {
     let (cluster, folder) = (formed(Kind::Balas, 2), TempFolder::new());
     let node = &cluster.nodes[0];
-    let service = Service::start(node, |words, server| {
+    let service = ServiceLevel::start(node, |words, server| {
         without_fields(&["redis_mode", "server_mode", "cluster_"], words, server)
     });
     assert_output(
@@ -292,7 +292,7 @@ fn one_shard_that_poses_as_a_server_is_rejected() {
 fn a_service_without_a_role_is_a_master() {
     let server = server_with_five_keys(&[]);
     let service =
-        Service::start(&server, |words, server| without_fields(&["role", "master_"], words, server));
+        ServiceLevel::start(&server, |words, server| without_fields(&["role", "master_"], words, server));
     assert_scan_equals(&service.address, &save(&server));
 }
 
@@ -309,7 +309,7 @@ fn a_slow_dump_does_not_shorten_relative_ttls() {
             scope.spawn(move || {
                 let server = server_with_five_keys(&[]);
                 run(&server, &["DEL 4 5", &format!("ACL SETUSER default {rules}")]);
-                assert_scan_equals(&Service::start(&server, delays_dump).address, &save(&server));
+                assert_scan_equals(&ServiceLevel::start(&server, delays_dump).address, &save(&server));
             });
         }
     });

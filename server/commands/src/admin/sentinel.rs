@@ -4,7 +4,7 @@ use crate::common::help::help;
 use crate::common::prelude::*;
 use crate::exec::handlers::Handler;
 use config::{bytes_of, text_of};
-use node::{NotSaved, Sentinel};
+use node::{ConfigSaveError, Sentinel};
 use os::log;
 use protocol::number::parse_i64;
 use protocol::{Reply, glob};
@@ -26,8 +26,8 @@ fn refused(error: CommandError) -> ReplyError {
 }
 
 /// Replies with OK if the new state was saved.
-fn reply_saved(cx: &mut Cx<'_>, saved: Result<(), NotSaved>) -> HandlerResult {
-    saved.map_err(|NotSaved| ReplyError::fixed("ERR Failed to save config file. Check server logs."))?;
+fn reply_saved(cx: &mut Cx<'_>, saved: Result<(), ConfigSaveError>) -> HandlerResult {
+    saved.map_err(|ConfigSaveError| ReplyError::fixed("ERR Failed to save config file. Check server logs."))?;
     cx.reply.ok();
     Ok(())
 }

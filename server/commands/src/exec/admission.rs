@@ -8,7 +8,7 @@ use super::{
     Batch, ServerConditions, Executor, Invocation, Outcome, Replies, SpecialAccess, foreign_indexes, queue,
 };
 use command_table::{Command, Flags, SlotTarget, table};
-use node::{Server, Service};
+use node::{Server, ServiceLevel};
 use protocol::restart_wait::RestartWait;
 use protocol::{Argv, ErrorKind, ReplyError, Slot};
 use scripting::Scripts;
@@ -78,8 +78,8 @@ pub(super) fn admit(
     };
     session.begin_command(Some(command));
     let mut found = ResolvedCommand::new(&server.scripts, command, invocation);
-    if batch.service != Service::Normal && is_stalled(batch, session, &found) {
-        if batch.service != Service::Gone || session.is(SessionFlags::SENTINEL) {
+    if batch.service != ServiceLevel::Normal && is_stalled(batch, session, &found) {
+        if batch.service != ServiceLevel::Gone || session.is(SessionFlags::SENTINEL) {
             return Break(Outcome::Stalled);
         }
         session.close_after_reply();
@@ -257,7 +257,7 @@ fn is_stalled(batch: &Batch, session: &Session, found: &ResolvedCommand) -> bool
     }
     let is_for_operators = found.flags.intersects(Flags::ADMIN | Flags::NO_AUTH)
         || found.flags.contains(Flags::SENTINEL | Flags::LOADING) && !can_grow_log(session, found);
-    batch.service >= Service::Withdrawn
+    batch.service >= ServiceLevel::Withdrawn
         && session.is(SessionFlags::AUTHENTICATED)
         && !session.must_obey()
         && !is_for_operators

@@ -3,7 +3,7 @@
 use cluster::Routing;
 use command_table::{Command, Flags};
 use config::Settings;
-use node::{Server, Service};
+use node::{Server, ServiceLevel};
 use os::{clock, data_clock};
 use protocol::reply::ReplyLimit;
 use session::{PauseScope, Session, SessionFlags};
@@ -58,7 +58,7 @@ pub struct Batch {
     /// Set on a synchronous master, see [`Commits::term`](store::Commits::term).
     pub commit_term: Option<u32>,
     /// The level of service when this batch began. A stall can make commands wait.
-    pub service: Service,
+    pub service: ServiceLevel,
     /// How many calls may be timed together.
     pub(super) run_calls: u32,
     /// A snapshot is running, so locking a slot for a write can take long.
@@ -111,7 +111,7 @@ impl Batch {
             writes_paused: false,
             paused: PauseScope::Nothing,
             commit_term: server.data.commits().term(),
-            service: Service::Normal,
+            service: ServiceLevel::Normal,
             removes_expired: [false; 2],
             sees_expired,
             settings,

@@ -9,8 +9,8 @@
 
 use super::Sentinel;
 use super::lookups::Lookups;
-use super::replies::{self, Invalid};
-use super::scripts::Ended;
+use super::replies::{self, NotResp2Error};
+use super::scripts::FinishedScript;
 use config::bytes_of;
 use mio::event::Event as Ready;
 use mio::net::TcpStream;
@@ -41,25 +41,25 @@ const RECEIVED_BYTES_MAX: usize = 4 << 20;
 const WAKE: Token = Token(usize::MAX);
 
 /// A message from another thread.
-pub(super) enum Input {
+pub(super) enum InboxMessage {
     /// A socket action that results from a SENTINEL command.
     Action(Action),
     Resolved {
         name: String,
         ips: Vec<IpAddr>,
     },
-    ScriptEnded(Ended),
+    ScriptEnded(FinishedScript),
 }
 
 /// Sends messages to the `sentinel` thread.
 pub(super) struct Inbox {
-    pub inputs: Sender<Input>,
+    pub inputs: Sender<InboxMessage>,
     /// Set when the thread starts.
     pub waker: OnceLock<Waker>,
 }
 
 impl Inbox {
-    pub(super) fn send(&self, input: Input) {
+    pub(super) fn send(&self, input: InboxMessage) {
         // Sending and waking fail only if the process is ending.
         let _ = self.inputs.send(input);
         let _ = self.waker.get().map(Waker::wake);
@@ -104,7 +104,7 @@ pub fn run(sentinel: &Arc<Sentinel>) -> io::Result<()> {
 struct Links<'s> {
     sentinel: &'s Arc<Sentinel>,
     poll: Poll,
-    inputs: Receiver<Input>,
+    inputs: Receiver<InboxMessage>,
     /// The links, by the number of their ID.
     links: HashMap<usize, Link>,
     lookups: Lookups,
@@ -157,7 +157,7 @@ impl Links<'_> {
     fn call(&mut self, f: impl FnOnce(&mut Machine, &mut Cx<'_>)) {
         let ((), actions) = self.sentinel.step(&mut self.sentinel.core.lock(), f);
         // The actions of earlier SENTINEL commands come first. They are in the inbox already.
-        let earlier: Vec<Input> = self.inputs.try_iter().collect();
+        let earlier: Vec<InboxMessage> = self.inputs.try_iter().collect();
         for input in earlier {
         self.process(input);
         }
@@ -166,11 +166,11 @@ impl Links<'_> {
         }
     }
 
-    fn process(&mut self, input: Input) {
+    fn process(&mut self, input: InboxMessage) {
         match input {
-            Input::Action(action) => self.perform(action),
-            Input::Resolved { name, ips } => self.resolved(&name, ips),
-            Input::ScriptEnded(ended) => self.sentinel.script_ended(ended),
+            InboxMessage::Action(action) => self.perform(action),
+            InboxMessage::Resolved { name, ips } => self.resolved(&name, ips),
+            InboxMessage::ScriptEnded(ended) => self.sentinel.script_ended(ended),
         }
     }
 
@@ -345,7 +345,7 @@ impl Link {
             }
             let bytes = if is_split { &self.received[..] } else { new };
             let mut used = 0;
-            while let Some((reply, len)) = replies::read(&bytes[used..]).map_err(|Invalid| invalid_reply())? {
+            while let Some((reply, len)) = replies::read(&bytes[used..]).map_err(|NotResp2Error| invalid_reply())? {
                 used += len;
                 arrived.push(match published(reply) {
                     Ok(message) if self.purpose == Purpose::Subscription => {

@@ -1,7 +1,7 @@
 //! Resolves host names. Each lookup has its own thread, because the system resolver can block for many seconds.
 
 use super::Sentinel;
-use super::links::Input;
+use super::links::InboxMessage;
 use os::{clock, log};
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -27,7 +27,7 @@ pub(super) struct Lookups {
 
 impl Lookups {
     /// Starts a lookup unless one is running, or has ended a moment ago. Returns whether one is running. Its result arrives
-    /// as [`Input::Resolved`].
+    /// as [`InboxMessage::Resolved`].
     pub(super) fn start(&mut self, sentinel: &Arc<Sentinel>, name: &str) -> bool {
         let is_fresh = self.ended_ms.get(name).is_some_and(|at_ms| clock::steady_ms() - at_ms < PAUSE_MS);
         if is_fresh || self.running.len() == RUNNING_MAX || self.running.contains(name) {
@@ -40,7 +40,7 @@ impl Lookups {
                 log::verbose(&format!("Failed to resolve hostname '{owned}': {error}"));
                 Vec::new()
             });
-            sentinel.inbox.send(Input::Resolved { name: owned, ips });
+            sentinel.inbox.send(InboxMessage::Resolved { name: owned, ips });
         };
         let is_started = std::thread::Builder::new().name("lookup".to_owned()).spawn(look_up).is_ok();
         is_started && self.running.insert(name.to_owned())

@@ -21,7 +21,7 @@ pub use links::run;
 use ::sentinel::{Action, Address, Conf, Cx, Event, Hosts, LogLevel, Machine, Timing};
 use acl::Acl;
 use config::{Config, Settings, bytes_of, replace_file, rewritten_file, strerror};
-use links::{Inbox, Input};
+use links::{Inbox, InboxMessage};
 use os::{Tls, clock, log, random};
 use parking_lot::{Condvar, Mutex};
 use scripts::Scripts;
@@ -46,14 +46,14 @@ pub struct Sentinel {
     acl: Arc<Acl>,
     tls: Arc<Tls>,
     file: PathBuf,
-    core: Mutex<Core>,
+    core: Mutex<SentinelState>,
     lookup_ended: Condvar,
     inbox: Inbox,
     /// The other end of the inbox, until the thread starts.
-    thread_end: Mutex<Option<Receiver<Input>>>,
+    thread_end: Mutex<Option<Receiver<InboxMessage>>>,
 }
 
-struct Core {
+struct SentinelState {
     machine: Machine,
     rng: fastrand::Rng,
     timing: Timing,
@@ -69,7 +69,7 @@ struct Core {
 
 /// The state could not be written to sentinel.conf. The log contains the reason.
 #[derive(Debug)]
-pub struct NotSaved;
+pub struct ConfigSaveError;
 
 impl Sentinel {
     /// Creates the state machine from `conf`, the parsed sentinel.conf. Fails if that file is not writable.
@@ -93,7 +93,7 @@ impl Sentinel {
         let own_pass = Some(own_pass).filter(|pass| !pass.is_empty());
         let machine = Machine::new(&mut cx, conf, port(&settings), own_pass);
         let (inputs, thread_end) = channel();
-        let core = Core {
+        let core = SentinelState {
             start: out,
             machine,
             rng,
@@ -123,19 +123,19 @@ impl Sentinel {
     }
 
     /// Like [`Self::call`], but also returns whether the new state was saved.
-    pub fn change<R>(&self, f: impl FnOnce(&mut Machine, &mut Cx<'_>) -> R) -> (R, Result<(), NotSaved>) {
+    pub fn change<R>(&self, f: impl FnOnce(&mut Machine, &mut Cx<'_>) -> R) -> (R, Result<(), ConfigSaveError>) {
         let mut core = self.core.lock();
         let (result, actions) = self.step(&mut core, f);
         // Sent while the lock is held, so that the order stays the same.
         for action in actions {
-        self.inbox.send(Input::Action(action));
+        self.inbox.send(InboxMessage::Action(action));
         }
-        (result, if core.is_unsaved { Err(NotSaved) } else { Ok(()) })
+        (result, if core.is_unsaved { Err(ConfigSaveError) } else { Ok(()) })
     }
 
     /// Like [`Self::call`], but returns socket actions instead of queuing them.
-    fn step<R>(&self, core: &mut Core, f: impl FnOnce(&mut Machine, &mut Cx<'_>) -> R) -> (R, Vec<Action>) {
-        let Core { machine, rng, timing, hosts, .. } = &mut *core;
+    fn step<R>(&self, core: &mut SentinelState, f: impl FnOnce(&mut Machine, &mut Cx<'_>) -> R) -> (R, Vec<Action>) {
+        let SentinelState { machine, rng, timing, hosts, .. } = &mut *core;
         let mut out = Vec::new();
         let (steady_ms, unix_ms) = (clock::steady_ms(), clock::now_ms());
         let result = f(machine, &mut Cx { steady_ms, unix_ms, timing, hosts, rng, out: &mut out });
@@ -162,8 +162,8 @@ impl Sentinel {
         let mut core = self.core.lock();
         let is_allowed = core.machine.options().resolve_hostnames && address.is_well_formed();
         if is_allowed && core.hosts.ip(&address.host).is_none() {
-            self.inbox.send(Input::Action(Action::Resolve { name: address.host.clone() }));
-            let is_unknown = |core: &mut Core| core.hosts.ip(&address.host).is_none();
+            self.inbox.send(InboxMessage::Action(Action::Resolve { name: address.host.clone() }));
+            let is_unknown = |core: &mut SentinelState| core.hosts.ip(&address.host).is_none();
             self.lookup_ended.wait_while_for(&mut core, is_unknown, LOOKUP_WAIT);
         }
     }
@@ -182,7 +182,7 @@ impl Sentinel {
     }
 
     /// Performs `actions`, except for socket actions, which it returns.
-    fn perform(&self, core: &mut Core, actions: Vec<Action>) -> Vec<Action> {
+    fn perform(&self, core: &mut SentinelState, actions: Vec<Action>) -> Vec<Action> {
         if actions.contains(&Action::SaveConfig) {
             self.save(core);
         }
@@ -219,7 +219,7 @@ impl Sentinel {
         }
     }
 
-    fn save(&self, core: &mut Core) {
+    fn save(&self, core: &mut SentinelState) {
         core.saved_ms = clock::steady_ms();
         let result = self.write_file(&core.machine);
         let was_unsaved = std::mem::replace(&mut core.is_unsaved, result.is_err());

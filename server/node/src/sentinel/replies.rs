@@ -8,16 +8,16 @@ const LIMITS: Limits = Limits { line_bytes: 64 << 10, bulk_bytes: 4 << 20, eleme
 
 /// The instance does not speak RESP2.
 #[derive(PartialEq, Eq, Debug)]
-pub(super) struct Invalid;
+pub(super) struct NotResp2Error;
 
 /// Reads the first reply in `bytes`, and returns it with its length. Returns `None` if it is not complete.
-pub(super) fn read(bytes: &[u8]) -> Result<Option<(Reply, usize)>, Invalid> {
+pub(super) fn read(bytes: &[u8]) -> Result<Option<(Reply, usize)>, NotResp2Error> {
     let mut rest = bytes;
-    let Some(value) = Decoder::new(LIMITS).decode(&mut rest).map_err(|_| Invalid)? else { return Ok(None) };
+    let Some(value) = Decoder::new(LIMITS).decode(&mut rest).map_err(|_| NotResp2Error)? else { return Ok(None) };
     Ok(Some((reply_of(value)?, bytes.len() - rest.len())))
 }
 
-fn reply_of(value: Value) -> Result<Reply, Invalid> {
+fn reply_of(value: Value) -> Result<Reply, NotResp2Error> {
     Ok(match value {
         Value::Status(text) => Reply::Status(text_of(&text)),
         Value::Error(text) => Reply::Error(text_of(&text)),
@@ -25,7 +25,7 @@ fn reply_of(value: Value) -> Result<Reply, Invalid> {
         Value::Bulk(text) => Reply::Text(text_of(&text)),
         Value::Null => Reply::Null,
         Value::Array(items) => Reply::Array(items.into_iter().map(reply_of).collect::<Result<_, _>>()?),
-        _ => return Err(Invalid),
+        _ => return Err(NotResp2Error),
     })
 }
 
@@ -56,7 +56,7 @@ mod tests {
         let inputs =
             [&b"\r\n"[..], b"HTTP/1.1 400\r\n", b":x\r\n", b"$99999999999\r\n", b"$2\r\nabcd", b"*9999\r\n"];
         for bytes in inputs.into_iter().chain([&nested[..], &long]) {
-            assert_eq!(read(bytes), Err(Invalid), "{}", bytes[..bytes.len().min(50)].escape_ascii());
+            assert_eq!(read(bytes), Err(NotResp2Error), "{}", bytes[..bytes.len().min(50)].escape_ascii());
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Runs Sentinel's notification and reconfiguration scripts as child processes.
 
 use super::Sentinel;
-use super::links::Input;
+use super::links::InboxMessage;
 use ::sentinel::{LogLevel, PendingScript, ScriptAction, ScriptExit, ScriptId, ScriptQueue, Timing};
 use config::path_of;
 use nix::sys::signal::{Signal, kill};
@@ -24,7 +24,7 @@ pub(super) struct Scripts {
 }
 
 /// A finished script and its exit status.
-pub(super) type Ended = (ScriptId, ScriptExit);
+pub(super) type FinishedScript = (ScriptId, ScriptExit);
 
 impl Sentinel {
     /// Returns the running and queued scripts, with the PID of each running one.
@@ -40,7 +40,7 @@ impl Sentinel {
         self.with_scripts(|scripts, timing, out| scripts.queue.tick(clock::steady_ms(), timing, out));
     }
 
-    pub(super) fn script_ended(self: &Arc<Self>, (script, exit): Ended) {
+    pub(super) fn script_ended(self: &Arc<Self>, (script, exit): FinishedScript) {
         let note_end = |scripts: &mut Scripts, timing: &Timing, out: &mut Vec<ScriptAction>| {
             scripts.processes.remove(&script);
             scripts.queue.ended(clock::steady_ms(), timing, script, exit, out);
@@ -57,7 +57,7 @@ impl Sentinel {
         let sentinel = self.clone();
         let wait = move || {
             let exit = child.wait().map_or(NOT_STARTED, exit_of);
-            sentinel.inbox.send(Input::ScriptEnded((script, exit)));
+            sentinel.inbox.send(InboxMessage::ScriptEnded((script, exit)));
         };
         std::thread::Builder::new().name("script".to_owned()).spawn(wait)?;
         Ok(pid)
@@ -66,7 +66,7 @@ impl Sentinel {
     /// Calls the queue and carries out its actions.
     fn with_scripts(self: &Arc<Self>, f: impl FnOnce(&mut Scripts, &Timing, &mut Vec<ScriptAction>)) {
         let mut core = self.core.lock();
-        let super::Core { scripts, timing, .. } = &mut *core;
+        let super::SentinelState { scripts, timing, .. } = &mut *core;
         let mut actions = Vec::new();
         f(scripts, timing, &mut actions);
         for action in actions {
@@ -75,7 +75,7 @@ impl Sentinel {
                     Ok(pid) => drop(scripts.processes.insert(script, pid)),
                     Err(error) => {
                         log::warning(&format!("The script {path} cannot be started: {error}"));
-                        self.inbox.send(Input::ScriptEnded((script, NOT_STARTED)));
+                        self.inbox.send(InboxMessage::ScriptEnded((script, NOT_STARTED)));
                     }
                 },
                 ScriptAction::Kill { script, path } => {

@@ -2,14 +2,14 @@
 //!
 //! Redis uses one thread for commands, the AOF and the cluster bus. If that thread blocks, the node stops responding
 //! and a replica takes over. In Balas, the other threads would keep responding and prevent the failover. So each thread
-//! records when it last made progress, and the [policy](Service) decides which responses to withhold.
+//! records when it last made progress, and the [policy](ServiceLevel) decides which responses to withhold.
 //!
 //! Any thread can block, so there is no dedicated watchdog. The bus thread, the IO threads and the HTTP port each run
 //! the check before they respond.
 
 mod policy;
 
-pub use policy::{Cause, Service, Stall};
+pub use policy::{StallCause, ServiceLevel, Stall};
 
 use cluster::{Cluster, Routing};
 use config::Config;
@@ -54,7 +54,7 @@ pub struct Stalls {
     script_rounds: AtomicU64,
     checked_ms: AtomicI64,
     /// The result of the last check.
-    service: AtomicCell<Service>,
+    service: AtomicCell<ServiceLevel>,
     state: Mutex<State>,
 }
 
@@ -81,14 +81,14 @@ impl Stalls {
             bus_seen_ms: AtomicI64::new(0),
             script_rounds: AtomicU64::new(0),
             checked_ms: AtomicI64::new(0),
-            service: AtomicCell::new(Service::Normal),
+            service: AtomicCell::new(ServiceLevel::Normal),
             state: Mutex::default(),
         }
     }
 
     /// Returns the result of the last check.
     #[inline]
-    pub fn service(&self) -> Service {
+    pub fn service(&self) -> ServiceLevel {
         self.service.load()
     }
 
@@ -97,7 +97,7 @@ impl Stalls {
     pub fn begin_work(&self, thread: usize) {
         let now_ms = clock::steady_ms();
         self.working_since_ms[thread].store(now_ms, Relaxed);
-        if now_ms - self.checked_ms.load(Relaxed) >= CHECK_INTERVAL_MS || self.service() != Service::Normal {
+        if now_ms - self.checked_ms.load(Relaxed) >= CHECK_INTERVAL_MS || self.service() != ServiceLevel::Normal {
             self.check();
         }
     }
@@ -135,7 +135,7 @@ impl Stalls {
         loop {
             self.bus_seen_ms.store(clock::steady_ms(), Relaxed);
             self.check();
-            if self.service() == Service::Normal {
+            if self.service() == ServiceLevel::Normal {
                 return has_waited;
             }
             has_waited = true;
@@ -153,9 +153,9 @@ impl Stalls {
         let (service, stall) =
             state.policy.decide(&Sample { now_ms, stall, progress: self.progress(), patience_ms });
         self.checked_ms.store(now_ms, Relaxed);
-        let had_withdrawn = self.service() >= Service::Withdrawn;
+        let had_withdrawn = self.service() >= ServiceLevel::Withdrawn;
         self.service.store(service);
-        if let Some(stall) = stall.filter(|_| service >= Service::Withdrawn && !had_withdrawn) {
+        if let Some(stall) = stall.filter(|_| service >= ServiceLevel::Withdrawn && !had_withdrawn) {
             state.log(stall.describe(now_ms));
         }
         stall
@@ -164,7 +164,7 @@ impl Stalls {
     fn longest(&self) -> Option<Stall> {
         let of = |cause, since_ms: Option<i64>| since_ms.map(|since_ms| Stall { cause, since_ms });
         let aof = self.disk.aof();
-        let cause = if aof.cannot_acknowledge() { Cause::DiskFailed } else { Cause::Disk };
+        let cause = if aof.cannot_acknowledge() { StallCause::DiskFailed } else { StallCause::Disk };
         let disk = of(cause, aof.stalled_since_ms());
         // Loading is not a stall, because Redis serves the bus while it loads.
         let work_ms = self.earliest_work_ms(None).filter(|_| !self.data.loading().is_alone());
@@ -173,8 +173,8 @@ impl Stalls {
         let work_ms =
             work_ms.map(|ms| ms.saturating_add(if is_synchronous { self.node_timeout_ms() } else { 0 }));
         let bus_ms = Some(self.bus_seen_ms.load(Relaxed)).filter(|&seen_ms| seen_ms > 0);
-        let bus = of(Cause::Bus, bus_ms.map(|seen_ms| seen_ms + BUS_LATE_MS));
-        [disk, of(Cause::Command, work_ms), bus].into_iter().flatten().min_by_key(|stall| stall.since_ms)
+        let bus = of(StallCause::Bus, bus_ms.map(|seen_ms| seen_ms + BUS_LATE_MS));
+        [disk, of(StallCause::Command, work_ms), bus].into_iter().flatten().min_by_key(|stall| stall.since_ms)
     }
 
     /// Returns a counter that advances during slow scripts, loading and AOF file switches. These block commands, but
@@ -193,7 +193,7 @@ impl Stalls {
         if !can_be_replaced(&cluster.routing()) {
             return None;
         }
-        if self.service() != Service::Normal && BUS.bytes() > UNSENT_MAX_BYTES {
+        if self.service() != ServiceLevel::Normal && BUS.bytes() > UNSENT_MAX_BYTES {
             return Some(0);
         }
         Some(self.node_timeout_ms().max(MIN_PATIENCE_MS))
@@ -221,10 +221,10 @@ impl Stall {
     pub fn describe(&self, now_ms: i64) -> String {
         let seconds = (now_ms - self.since_ms) / 1000;
         match self.cause {
-            Cause::Command => format!("a command has been running for {seconds} seconds"),
-            Cause::Disk => format!("the AOF has been waiting for the disk for {seconds} seconds"),
-            Cause::DiskFailed => "the AOF cannot be written, and appendfsync is always".to_owned(),
-            Cause::Bus => format!("the cluster bus has been blocked for {seconds} seconds"),
+            StallCause::Command => format!("a command has been running for {seconds} seconds"),
+            StallCause::Disk => format!("the AOF has been waiting for the disk for {seconds} seconds"),
+            StallCause::DiskFailed => "the AOF cannot be written, and appendfsync is always".to_owned(),
+            StallCause::Bus => format!("the cluster bus has been blocked for {seconds} seconds"),
         }
     }
 }

@@ -6,7 +6,7 @@ const GRACE_MS: i64 = 200;
 
 /// Why a node cannot serve.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Cause {
+pub enum StallCause {
     /// An IO thread does not finish its batch, or cannot begin it.
     Command,
     /// The AOF does not accept the writes that replies wait for.
@@ -20,7 +20,7 @@ pub enum Cause {
 /// A period in which a node cannot serve requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Stall {
-    pub cause: Cause,
+    pub cause: StallCause,
     /// The time of the last progress, on the steady clock.
     pub since_ms: i64,
 }
@@ -32,7 +32,7 @@ pub struct Stall {
 ///    ▲───────────────────┴───── any progress ─────╯
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Service {
+pub enum ServiceLevel {
     Normal,
     /// The node does not answer the bus or Sentinels, so that a failover can start.
     Silent,
@@ -55,11 +55,11 @@ pub(super) struct Sample {
 #[derive(Default)]
 pub(super) struct Policy {
     progress: u64,
-    current: Option<Current>,
+    current: Option<CurrentStall>,
 }
 
 #[derive(Clone, Copy)]
-struct Current {
+struct CurrentStall {
     sampled: Stall,
     /// The start of the stall, or the last progress.
     since_ms: i64,
@@ -70,14 +70,14 @@ struct Current {
 
 impl Policy {
     /// Returns the level of service, and the stall with the time of its last progress.
-    pub(super) fn decide(&mut self, sample: &Sample) -> (Service, Option<Stall>) {
+    pub(super) fn decide(&mut self, sample: &Sample) -> (ServiceLevel, Option<Stall>) {
         let has_advanced = std::mem::replace(&mut self.progress, sample.progress) != sample.progress;
         let previous = self.current.take();
         let counts =
-            |stall: &Stall| stall.cause == Cause::DiskFailed || sample.now_ms - stall.since_ms >= GRACE_MS;
-        let Some(sampled) = sample.stall.filter(counts) else { return (Service::Normal, None) };
+            |stall: &Stall| stall.cause == StallCause::DiskFailed || sample.now_ms - stall.since_ms >= GRACE_MS;
+        let Some(sampled) = sample.stall.filter(counts) else { return (ServiceLevel::Normal, None) };
         let since_ms = match previous {
-            _ if sampled.cause == Cause::DiskFailed => sampled.since_ms,
+            _ if sampled.cause == StallCause::DiskFailed => sampled.since_ms,
             _ if has_advanced => sample.now_ms,
             Some(previous) if previous.sampled.since_ms == sampled.since_ms => previous.since_ms,
             // The longest stall has ended. Restart the timer, because Redis would respond between two stalls.
@@ -86,14 +86,14 @@ impl Policy {
         };
         let earlier_patience_ms = previous.and_then(|previous| previous.patience_ms);
         let patience_ms = earlier_patience_ms.into_iter().chain(sample.patience_ms).min();
-        self.current = Some(Current { sampled, since_ms, patience_ms });
+        self.current = Some(CurrentStall { sampled, since_ms, patience_ms });
         let stalled_ms = sample.now_ms - since_ms;
         let service = match patience_ms {
-            None => Service::Normal,
-            Some(_) if stalled_ms < GRACE_MS => Service::Normal,
-            Some(patience_ms) if stalled_ms < patience_ms => Service::Silent,
-            Some(_) if sampled.cause == Cause::DiskFailed => Service::Gone,
-            Some(_) => Service::Withdrawn,
+            None => ServiceLevel::Normal,
+            Some(_) if stalled_ms < GRACE_MS => ServiceLevel::Normal,
+            Some(patience_ms) if stalled_ms < patience_ms => ServiceLevel::Silent,
+            Some(_) if sampled.cause == StallCause::DiskFailed => ServiceLevel::Gone,
+            Some(_) => ServiceLevel::Withdrawn,
         };
         (service, Some(Stall { since_ms, ..sampled }))
     }
@@ -101,14 +101,14 @@ impl Policy {
 
 #[cfg(test)]
 mod tests {
-    use super::Service::{Gone, Normal, Silent, Withdrawn};
+    use super::ServiceLevel::{Gone, Normal, Silent, Withdrawn};
     use super::*;
 
-    fn sample(now_ms: i64, cause: Cause, since_ms: i64) -> Sample {
+    fn sample(now_ms: i64, cause: StallCause, since_ms: i64) -> Sample {
         Sample { now_ms, stall: Some(Stall { cause, since_ms }), progress: 0, patience_ms: Some(2000) }
     }
 
-    fn services<const N: usize>(samples: [Sample; N]) -> [Service; N] {
+    fn services<const N: usize>(samples: [Sample; N]) -> [ServiceLevel; N] {
         let mut policy = Policy::default();
         samples.map(|sample| policy.decide(&sample).0)
     }
@@ -116,33 +116,33 @@ mod tests {
     #[test]
     fn first_the_peers_wait_and_then_the_clients() {
         let times = [100, 300, 1900, 2000];
-        assert_eq!(services(times.map(|ms| sample(ms, Cause::Disk, 0))), [Normal, Silent, Silent, Withdrawn]);
+        assert_eq!(services(times.map(|ms| sample(ms, StallCause::Disk, 0))), [Normal, Silent, Silent, Withdrawn]);
         assert_eq!(
-            services(times.map(|ms| sample(ms, Cause::DiskFailed, 0))),
+            services(times.map(|ms| sample(ms, StallCause::DiskFailed, 0))),
             [Normal, Silent, Silent, Gone]
         );
-        let ended = Sample { stall: None, ..sample(3100, Cause::Disk, 0) };
-        assert_eq!(services([sample(3000, Cause::Disk, 0), ended]), [Withdrawn, Normal]);
+        let ended = Sample { stall: None, ..sample(3100, StallCause::Disk, 0) };
+        assert_eq!(services([sample(3000, StallCause::Disk, 0), ended]), [Withdrawn, Normal]);
     }
 
     #[test]
     fn peers_are_answered_between_slow_commands_that_overlap() {
         let samples = [(900, 0), (1000, 500), (1100, 500), (1200, 500)];
-        let samples = samples.map(|(now_ms, since_ms)| sample(now_ms, Cause::Command, since_ms));
+        let samples = samples.map(|(now_ms, since_ms)| sample(now_ms, StallCause::Command, since_ms));
         assert_eq!(services(samples), [Silent, Normal, Normal, Silent]);
     }
 
     #[test]
     fn progress_excuses_everything_but_a_failed_disk() {
         let samples = |cause| [1, 2, 2].map(|progress| Sample { progress, ..sample(3000, cause, 0) });
-        assert_eq!(services(samples(Cause::Command)), [Normal; 3]);
-        assert_eq!(services(samples(Cause::DiskFailed)), [Gone; 3]);
+        assert_eq!(services(samples(StallCause::Command)), [Normal; 3]);
+        assert_eq!(services(samples(StallCause::DiskFailed)), [Gone; 3]);
     }
 
     #[test]
     fn a_node_withdraws_only_if_somebody_could_replace_it_during_the_stall() {
-        let alone = |now_ms| Sample { patience_ms: None, ..sample(now_ms, Cause::Disk, 0) };
+        let alone = |now_ms| Sample { patience_ms: None, ..sample(now_ms, StallCause::Disk, 0) };
         assert_eq!(services([alone(300), alone(9000)]), [Normal; 2]);
-        assert_eq!(services([sample(300, Cause::Disk, 0), alone(9000)]), [Silent, Withdrawn]);
+        assert_eq!(services([sample(300, StallCause::Disk, 0), alone(9000)]), [Silent, Withdrawn]);
     }
 }

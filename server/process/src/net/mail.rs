@@ -4,7 +4,7 @@ use super::io_thread::PostedReply;
 use super::reassign::Plan;
 use super::turn::Turn;
 use super::{Closed, IoThread, limits, uncommitted};
-use node::Service;
+use node::ServiceLevel;
 use os::Shrink;
 use session::{Conn, Mail, Output, Receipts, Session, SessionFlags, Ticket};
 use std::sync::atomic::Ordering::Relaxed;
@@ -205,13 +205,13 @@ impl IoThread {
     }
 
     /// Disconnects clients that have been idle or over their soft output limit for too long, and waiting clients if
-    /// this node is [gone](Service::Gone). Updates the memory accounting for the rest.
+    /// this node is [gone](ServiceLevel::Gone). Updates the memory accounting for the rest.
     fn sweep(&mut self, turn: &mut Turn<'_>) {
         let server = turn.server;
         let now_ms = turn.batch.real_ms;
         let is_full = server.stats.connected.load(Relaxed) >= turn.batch.settings.maxclients as i64;
         self.worker.meter.report_usage();
-        let is_gone = turn.batch.service == Service::Gone;
+        let is_gone = turn.batch.service == ServiceLevel::Gone;
         let must_leave = |conn: &Conn| is_gone && would_wait_in_vain(conn);
         let is_down = turn.batch.routing.as_ref().is_some_and(|routing| !routing.state_ok);
         let mut to_check = Vec::new();
@@ -259,7 +259,7 @@ impl IoThread {
     }
 }
 
-/// Whether a client waits for a reply or for messages, and so would not notice that this node is [gone](Service::Gone).
+/// Whether a client waits for a reply or for messages, and so would not notice that this node is [gone](ServiceLevel::Gone).
 fn would_wait_in_vain(conn: &Conn) -> bool {
     const SERVERS: SessionFlags =
         SessionFlags::SENTINEL.union(SessionFlags::MASTER).union(SessionFlags::REPLICA);

@@ -9,7 +9,7 @@
 
 use super::delayed::DelayedClients;
 use commands::Batch;
-use node::{Server, Service};
+use node::{Server, ServiceLevel};
 use os::{Shrink, clock};
 use protocol::{Reply, Resp};
 use replication::{Replication, no_aof, reply_on_disks};
@@ -221,7 +221,7 @@ impl<'s> WaitCheck<'s> {
             Wait::SlotHeld { changes } => server.data.holds().slot_changes() > *changes,
             Wait::Compression => !server.data.must_await_compression(),
             Wait::Stalled => {
-                server.stalls.service() == Service::Normal
+                server.stalls.service() == ServiceLevel::Normal
                     && server.data.paused() != PauseScope::Keys
                     && !server.replication.awaits_balancer()
             }

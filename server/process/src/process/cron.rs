@@ -52,7 +52,7 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
             os::log::warning(&format!("Can't serve the HTTP port: {error}"));
         }
         pool.adjust(settings.io_threads);
-        let is_serving = || server.stalls.service() == node::Service::Normal;
+        let is_serving = || server.stalls.service() == node::ServiceLevel::Normal;
         server.replication.watched().inspect(|watched| watched.cron(is_serving()));
         server.replication.start_full_sync_if_due();
         server.disk.start_scheduled_save();
