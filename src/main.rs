@@ -202,18 +202,18 @@ fn describe(error: &ConfigError) -> String {
 
 fn configure(args: &[String], mode: Mode) -> Next {
     let code = match server_args::parse(&without_sentinel_flag(args), mode_of(args, mode)) {
-        Ok(server_args::Asked::Version) => {
+        Ok(server_args::CliAction::Version) => {
             say!("{}", server_args::version());
             ExitCode::SUCCESS
         }
-        Ok(server_args::Asked::Help) => {
+        Ok(server_args::CliAction::Help) => {
             // As in Redis, `--help` writes to stderr and returns an error.
             complain!("{}", server_args::HELP);
             ExitCode::FAILURE
         }
-        Ok(server_args::Asked::TestMemory { megabytes }) => process::memory_test::run(megabytes),
-        Ok(server_args::Asked::CheckSystem) => process::system_check::run(),
-        Ok(server_args::Asked::Serve(start)) => return Next::Serve(start),
+        Ok(server_args::CliAction::TestMemory { megabytes }) => process::memory_test::run(megabytes),
+        Ok(server_args::CliAction::CheckSystem) => process::system_check::run(),
+        Ok(server_args::CliAction::Serve(start)) => return Next::Serve(start),
         Err(error) => {
             complain!("{}", describe(&error));
             ExitCode::FAILURE

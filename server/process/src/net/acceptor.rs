@@ -1,7 +1,7 @@
 //! The acceptor thread: accepts connections and distributes them to the IO threads.
 
 use super::admission::{TOO_MANY_CLIENTS, admit, lacks_descriptors};
-use super::handshakes::{Ends, Handshakes};
+use super::handshakes::{ConnAddresses, Handshakes};
 use config::strerror;
 use mio::{Events, Poll, Registry, Token};
 use node::Server;
@@ -76,7 +76,7 @@ impl Acceptor<'_> {
 
     fn open(&mut self, registry: &Registry, accepted: Accepted) {
         let Accepted { stream, peer, local, ip } = accepted;
-        let ends = Ends { peer, local, ip };
+        let ends = ConnAddresses { peer, local, ip };
         match stream {
             AcceptedStream::Plain(socket) => self.hand_over(socket, ends),
             AcceptedStream::Tls(stream) => {
@@ -110,7 +110,7 @@ impl Acceptor<'_> {
     }
 
     /// Gives a client to an IO thread, unless it is refused.
-    fn hand_over(&mut self, socket: Socket, ends: Ends) {
+    fn hand_over(&mut self, socket: Socket, ends: ConnAddresses) {
         if let Some(conn) = self.open_connection(socket, ends) {
             // A thread above the maximum is about to be parked.
             let threads = self.server.gate.threads().min(self.server.config.settings().io_threads.max);
@@ -121,9 +121,9 @@ impl Acceptor<'_> {
     }
 
     /// Creates the connection for a new socket. Returns `None` if the client was refused.
-    fn open_connection(&self, mut socket: Socket, ends: Ends) -> Option<Box<Conn>> {
+    fn open_connection(&self, mut socket: Socket, ends: ConnAddresses) -> Option<Box<Conn>> {
         let server = self.server;
-        let Ends { peer, local, ip } = ends;
+        let ConnAddresses { peer, local, ip } = ends;
         if has_expired_certificate(&socket) {
             os::log::warning(&format!(
                 "Error accepting a client connection: its certificate has expired (addr={peer})"

@@ -59,7 +59,7 @@ impl Load {
 }
 
 /// A thread index and the reassignment that the thread must perform.
-pub(super) type Order = (usize, Reassignment);
+pub(super) type ThreadReassignment = (usize, Reassignment);
 
 #[derive(Default)]
 pub(super) struct Balancer {
@@ -68,14 +68,14 @@ pub(super) struct Balancer {
     calm_windows: u32,
     /// The number of consecutive windows above `MAX_EXCLUSIVE_TIME`.
     exclusive_windows: u32,
-    trial: Option<Trial>,
-    pause: Option<Pause>,
+    trial: Option<ScaleUpTrial>,
+    pause: Option<ScaleUpBackoff>,
     /// The number of backoffs since adding threads last helped.
     failures: u32,
 }
 
 /// The evaluation period after threads were added.
-struct Trial {
+struct ScaleUpTrial {
     threads_before: usize,
     rate_before: f64,
     total_before: f64,
@@ -85,14 +85,14 @@ struct Trial {
 }
 
 /// A temporary cap on the number of threads.
-struct Pause {
+struct ScaleUpBackoff {
     threads: usize,
     windows_left: u32,
 }
 
 impl Balancer {
     /// Returns the reassignments to perform after a window. At most `max` threads may be used.
-    pub(super) fn decide(&mut self, load: &Load, max: usize) -> Vec<Order> {
+    pub(super) fn decide(&mut self, load: &Load, max: usize) -> Vec<ThreadReassignment> {
         let in_use = load.threads.len();
         self.count_windows(load);
         self.judge_trial(load);
@@ -150,12 +150,12 @@ impl Balancer {
     }
 
     fn limit_for_a_while(&mut self, threads: usize) {
-        self.pause = Some(Pause { threads, windows_left: PAUSE_WINDOWS << self.failures.min(MAX_DOUBLINGS) });
+        self.pause = Some(ScaleUpBackoff { threads, windows_left: PAUSE_WINDOWS << self.failures.min(MAX_DOUBLINGS) });
         self.failures = self.failures.saturating_add(1);
     }
 
     /// Pairs each busy thread with a less busy or new thread that takes some of its connections.
-    fn relieve_busy_threads(&mut self, load: &Load, max: usize) -> Vec<Order> {
+    fn relieve_busy_threads(&mut self, load: &Load, max: usize) -> Vec<ThreadReassignment> {
         let parts = &load.threads;
         let in_use = parts.len();
         let mut least_busy: Vec<usize> = (0..in_use).collect();
@@ -177,7 +177,7 @@ impl Balancer {
         if further.start > in_use {
             let (rate_before, total_before) = (load.rate, load.total());
             self.trial =
-                Some(Trial { threads_before: in_use, rate_before, total_before, windows: 0, rate: 0.0 });
+                Some(ScaleUpTrial { threads_before: in_use, rate_before, total_before, windows: 0, rate: 0.0 });
         }
         orders
     }
@@ -192,11 +192,11 @@ mod tests {
     }
 
     /// Returns the first orders under a constant load and the number of windows until then, if they are at most 100.
-    fn first_orders(balancer: &mut Balancer, load: &Load, max: usize) -> Option<(u32, Vec<Order>)> {
+    fn first_orders(balancer: &mut Balancer, load: &Load, max: usize) -> Option<(u32, Vec<ThreadReassignment>)> {
         (1..=100).map(|windows| (windows, balancer.decide(load, max))).find(|(_, orders)| !orders.is_empty())
     }
 
-    fn half(from: usize, to: usize) -> Order {
+    fn half(from: usize, to: usize) -> ThreadReassignment {
         (from, Reassignment::Share { to, percent: 50 })
     }
 

@@ -5,7 +5,7 @@
 //! When the script ends, each affected thread rechecks all its connections.
 
 use super::outbox::Phase;
-use super::turn::Turn;
+use super::guard::BatchGuard;
 use super::worker::Worker;
 use commands::BusyServer;
 use node::Server;
@@ -27,16 +27,16 @@ thread_local! {
     static SPARE: Cell<Option<Worker>> = const { Cell::new(None) };
 }
 
-pub(super) struct ClientServer<'t> {
+pub(super) struct BusyResponder<'t> {
     server: &'t Arc<Server>,
     thread: usize,
     /// The connections of this thread, unless the script has exclusive access.
     own: Option<&'t mut IoState>,
-    work: Option<Box<Work>>,
+    work: Option<Box<BusyState>>,
 }
 
 /// The state for serving clients, allocated only once a script turns out to be slow.
-struct Work {
+struct BusyState {
     worker: Worker,
     /// The threads whose connections are served.
     threads: Range<usize>,
@@ -45,17 +45,17 @@ struct Work {
     next_round: Instant,
 }
 
-impl<'t> ClientServer<'t> {
+impl<'t> BusyResponder<'t> {
     pub(super) fn new(
         server: &'t Arc<Server>,
         thread: usize,
         own: Option<&'t mut IoState>,
-    ) -> ClientServer<'t> {
-        ClientServer { server, thread, own, work: None }
+    ) -> BusyResponder<'t> {
+        BusyResponder { server, thread, own, work: None }
     }
 }
 
-impl Drop for ClientServer<'_> {
+impl Drop for BusyResponder<'_> {
     #[inline]
     fn drop(&mut self) {
         if let Some(work) = self.work.take() {
@@ -64,14 +64,14 @@ impl Drop for ClientServer<'_> {
     }
 }
 
-impl BusyServer for ClientServer<'_> {
+impl BusyServer for BusyResponder<'_> {
     fn attend(&mut self, exclusive: Option<&mut dyn ExclusiveAccess>) {
         let server = self.server;
         let started = clock::monotonic();
         server.stalls.note_script_round();
         let threads =
             if exclusive.is_some() { 0..server.gate.threads() } else { self.thread..self.thread + 1 };
-        let work = self.work.get_or_insert_with(|| Work::begin(server, threads, started));
+        let work = self.work.get_or_insert_with(|| BusyState::begin(server, threads, started));
         if started < work.next_round {
             return;
         }
@@ -85,30 +85,30 @@ impl BusyServer for ClientServer<'_> {
             Some(exclusive) => exclusive.threads(),
             None => self.own.as_deref_mut().into_iter().collect(),
         };
-        work.serve_round(&mut Turn::beside_script(server, self.thread), states);
+        work.serve_round(&mut BatchGuard::beside_script(server, self.thread), states);
         let now = clock::monotonic();
         work.next_round = now + MIN_PAUSE.max((now - started) * SHARE);
     }
 }
 
-impl Work {
-    fn begin(server: &Arc<Server>, threads: Range<usize>, now: Instant) -> Box<Work> {
+impl BusyState {
+    fn begin(server: &Arc<Server>, threads: Range<usize>, now: Instant) -> Box<BusyState> {
         let mut worker = SPARE.take().unwrap_or_else(|| Worker::new(server.clone()));
         worker.outbox.phase = Phase::BesideScript;
-        Box::new(Work { worker, threads, new_conns: Vec::new(), next_round: now })
+        Box::new(BusyState { worker, threads, new_conns: Vec::new(), next_round: now })
     }
 
-    fn serve_round(&mut self, turn: &mut Turn<'_>, states: Vec<&mut IoState>) {
+    fn serve_round(&mut self, guard: &mut BatchGuard<'_>, states: Vec<&mut IoState>) {
         let worker = &mut self.worker;
         worker.executor.start_batch();
         let old_conns = states.into_iter().flat_map(|state| state.iter_mut().map(|(_, conn)| conn));
         for conn in old_conns.chain(&mut self.new_conns) {
-            serve(worker, turn, conn);
+            serve(worker, guard, conn);
         }
         worker.executor.end_batch();
         // The next round serves all connections anyway.
         worker.input.unread.clear();
-        worker.outbox.forget_all(turn.server.data.commits());
+        worker.outbox.forget_all(guard.server.data.commits());
     }
 
     /// Gives the connections back to their threads.
@@ -129,33 +129,33 @@ impl Work {
 #[cold]
 pub(super) fn serve_until_script_ends(
     worker: &mut Worker,
-    turn: &mut Turn<'_>,
+    guard: &mut BatchGuard<'_>,
     conn: &mut Conn,
     is_open: bool,
 ) {
-    *turn = loop {
-        if let Some(turn) = Turn::begin_unless_busy(turn.server, turn.index) {
-            break turn;
+    *guard = loop {
+        if let Some(guard) = BatchGuard::begin_unless_busy(guard.server, guard.index) {
+            break guard;
         }
         if is_open {
-            serve(worker, turn, conn);
+            serve(worker, guard, conn);
         }
     };
     worker.outbox.phase = Phase::Serving;
 }
 
 /// Serves one connection. Only its own thread can close it.
-fn serve(worker: &mut Worker, turn: &mut Turn<'_>, conn: &mut Conn) {
+fn serve(worker: &mut Worker, guard: &mut BatchGuard<'_>, conn: &mut Conn) {
     if conn.feed().is_some() {
-        return read_replica(worker.input.room(), &turn.server.replication, conn);
+        return read_replica(worker.input.room(), &guard.server.replication, conn);
     }
     let is_closing = conn.is_closing() || conn.session().is(SessionFlags::CLOSE_AFTER_REPLY);
     if conn.is_master() || conn.is_waiting() || is_closing {
         return;
     }
     // Also send replies from earlier in the script's own batch.
-    let result = if conn.is_sent() { Ok(()) } else { worker.flush(turn, conn) };
-    if result.and_then(|()| worker.read_and_run(turn, conn)).is_ok() {
+    let result = if conn.is_sent() { Ok(()) } else { worker.flush(guard, conn) };
+    if result.and_then(|()| worker.read_and_run(guard, conn)).is_ok() {
         return;
     }
     worker.outbox.discard_replies();

@@ -26,14 +26,14 @@ const TIME_LIMIT: Duration = Duration::from_secs(10);
 const STEP_DONE: Token = Token(1 << 40);
 
 /// The addresses of both ends of a new connection.
-pub(super) struct Ends {
+pub(super) struct ConnAddresses {
     pub peer: String,
     pub local: String,
     pub ip: Option<IpAddr>,
 }
 
 /// Counts a handshake against its address's limits until dropped.
-pub(super) struct Counts {
+pub(super) struct HandshakePermit {
     _among_connections: Option<AddressCount>,
     _among_handshakes: AddressCount,
 }
@@ -42,27 +42,27 @@ struct Handshake {
     token: Token,
     stream: TcpStream,
     session: TlsSession,
-    ends: Ends,
+    ends: ConnAddresses,
     deadline: Instant,
-    _counts: Counts,
+    _counts: HandshakePermit,
 }
 
 /// A handshake after a step, and whether it has finished.
-type Stepped = (Box<Handshake>, io::Result<bool>);
+type HandshakeStepResult = (Box<Handshake>, io::Result<bool>);
 
 /// The clients that have not finished their handshake.
 #[derive(Default)]
 pub(super) struct Handshakes {
     /// The handshakes that are waiting for their sockets, oldest first.
     waiting: BTreeMap<Token, Box<Handshake>>,
-    pool: Option<HandshakePool<Box<Handshake>, Stepped>>,
+    pool: Option<HandshakePool<Box<Handshake>, HandshakeStepResult>>,
     in_pool: usize,
     begun: usize,
     addresses: Addresses,
 }
 
 /// A client after its handshake.
-pub(super) type Ready = (Socket, Ends);
+pub(super) type FinishedHandshake = (Socket, ConnAddresses);
 
 impl Handshakes {
     /// Whether an event belongs to a handshake rather than a listening socket.
@@ -76,11 +76,11 @@ impl Handshakes {
 
     /// Counts a new handshake toward `maxclients-per-address`. Returns `None` if it must be refused. An address at its
     /// limit is still allowed one handshake at a time, so that the client can read the error.
-    pub(super) fn count(&self, connections: &Addresses, ip: Option<IpAddr>, max: usize) -> Option<Counts> {
+    pub(super) fn count(&self, connections: &Addresses, ip: Option<IpAddr>, max: usize) -> Option<HandshakePermit> {
         let among_connections = connections.connect(ip?, max);
         let among_handshakes =
             self.addresses.connect(ip?, if among_connections.is_some() { 0 } else { 1 })?;
-        Some(Counts { _among_connections: among_connections, _among_handshakes: among_handshakes })
+        Some(HandshakePermit { _among_connections: among_connections, _among_handshakes: among_handshakes })
     }
 
     /// Begins a handshake. The first one starts the threads.
@@ -89,8 +89,8 @@ impl Handshakes {
         registry: &Registry,
         config: &Arc<ServerConfig>,
         stream: TcpStream,
-        ends: Ends,
-        counts: Counts,
+        ends: ConnAddresses,
+        counts: HandshakePermit,
     ) -> io::Result<()> {
         if self.pool.is_none() {
             self.pool = Some(HandshakePool::start(registry, STEP_DONE, step)?);
@@ -121,7 +121,7 @@ impl Handshakes {
     }
 
     /// Takes handshakes back from the pool, and returns the next one that has finished or failed.
-    pub(super) fn next_ended(&mut self, registry: &Registry) -> io::Result<Option<Ready>> {
+    pub(super) fn next_ended(&mut self, registry: &Registry) -> io::Result<Option<FinishedHandshake>> {
         while let Some((handshake, result)) = self.pool.as_ref().and_then(HandshakePool::next_result) {
             self.in_pool -= 1;
             let peer = &handshake.ends.peer;
@@ -147,7 +147,7 @@ impl Handshakes {
 }
 
 /// Continues a handshake until it must wait for its socket. Runs in the pool.
-fn step(mut handshake: Box<Handshake>) -> Stepped {
+fn step(mut handshake: Box<Handshake>) -> HandshakeStepResult {
     let result = match clock::monotonic() < handshake.deadline {
         true => handshake.session.handshake(&mut handshake.stream),
         false => Err(io::ErrorKind::TimedOut.into()),

@@ -2,7 +2,7 @@
 
 use super::Closed;
 use super::lookahead::Lookahead;
-use super::turn::Turn;
+use super::guard::BatchGuard;
 use protocol::link::LinkEnd;
 use protocol::request::Progress;
 use session::{Conn, SessionFlags};
@@ -51,7 +51,7 @@ impl Input {
         &mut self,
         conn: &mut Conn,
         stats: &ThreadStats,
-        turn: &Turn<'_>,
+        guard: &BatchGuard<'_>,
     ) -> Result<usize, Closed> {
         let large = conn.receive_large();
         let is_in_place = large.is_some();
@@ -74,8 +74,8 @@ impl Input {
         let counter = if conn.is_master() { &stats.repl_in_bytes } else { &stats.net_in_bytes };
         counter.add(bytes as u64);
         stats.reads.add(1);
-        conn.note_received(bytes, turn.batch.real_ms);
-        turn.server.data.limits().note_input(bytes as u64);
+        conn.note_received(bytes, guard.batch.real_ms);
+        guard.server.data.limits().note_input(bytes as u64);
         if conn.input().is_empty() {
             return Ok(bytes);
         }

@@ -1,9 +1,9 @@
 //! The loop of an IO thread: waits for events, and decides which connection is served next.
 
 use super::outbox::Phase;
-use super::reassign::Plan;
-use super::turn::Turn;
-use super::waits::{self, WaitCheck, Waits};
+use super::reassign::ReassignmentPlan;
+use super::guard::BatchGuard;
+use super::waits::{self, WaitCheck, WaitingClients};
 use super::worker::Worker;
 use super::{Closed, busy_server, input, limits};
 use mio::event::Event;
@@ -27,9 +27,9 @@ pub(super) struct IoThread {
     pub(super) poll: Poll,
     pub(super) mailbox: Arc<Mailbox>,
     pub(super) worker: Worker,
-    pub(super) waits: Waits,
+    pub(super) waits: WaitingClients,
     /// The connections to move to other threads after the next batches.
-    pub(super) plan: Option<Plan>,
+    pub(super) plan: Option<ReassignmentPlan>,
 }
 
 /// A reply for a waiting client, produced by another thread or by another client's command.
@@ -45,7 +45,7 @@ impl IoThread {
         let poll = Poll::new()?;
         let mailbox = Arc::new(Mailbox::new(Waker::new(poll.registry(), WAKER)?));
         let worker = Worker::new(server);
-        let waits = Waits::default();
+        let waits = WaitingClients::default();
         Ok(IoThread { index, poll, mailbox, worker, waits, plan: None })
     }
 
@@ -64,9 +64,9 @@ impl IoThread {
                 other => other?,
             };
             server.stalls.begin_work(self.index);
-            let mut turn = Turn::begin(&server, self.index);
+            let mut guard = BatchGuard::begin(&server, self.index);
             if self.index >= server.gate.threads() {
-                self.read_mail_while_parked(&turn, &mut mail);
+                self.read_mail_while_parked(&guard, &mut mail);
                 continue;
             }
             let log_end = server.data.log().end();
@@ -75,17 +75,17 @@ impl IoThread {
             self.worker.outbox.phase = Phase::Serving;
             // Handle mail before new commands, because clients may already know about the events that it reports.
             if has_mail {
-                self.read_mail(&mut turn, &mut mail);
+                self.read_mail(&mut guard, &mut mail);
             }
-            self.run_batch(&mut turn, &events, &mut mail, log_end);
-            if turn.batch.settings.io_threads.is_auto {
+            self.run_batch(&mut guard, &events, &mut mail, log_end);
+            if guard.batch.settings.io_threads.is_auto {
                 self.worker.executor.stats.busy_nanos.add(began.elapsed().as_nanos() as u64);
             }
             if !self.worker.leaving.is_empty() {
-                self.move_to_first_thread(&mut turn);
+                self.move_to_first_thread(&mut guard);
             }
             if self.plan.is_some() {
-                self.reassign(&mut turn);
+                self.reassign(&mut guard);
             }
         }
     }
@@ -108,9 +108,9 @@ impl IoThread {
     }
 
     /// Runs a batch of commands, then sends the deferred output. `log_end` is the write log offset before the batch.
-    fn run_batch(&mut self, turn: &mut Turn<'_>, events: &Events, mail: &mut Vec<Mail>, log_end: u64) {
+    fn run_batch(&mut self, guard: &mut BatchGuard<'_>, events: &Events, mail: &mut Vec<Mail>, log_end: u64) {
         // Do not defer replies under `maxmemory-clients`: the buffered reply could get its client evicted.
-        if turn.batch.settings.client_memory_limit_bytes == 0
+        if guard.batch.settings.client_memory_limit_bytes == 0
             && events.iter().filter(|event| event.token() != WAKER).nth(1).is_some()
         {
             self.worker.outbox.phase = Phase::Collecting;
@@ -118,121 +118,121 @@ impl IoThread {
         // Long replies that begin in this batch continue only in the next one.
         let unwritten = self.worker.outbox.unwritten();
         let unwritten = (!unwritten.is_empty()).then(|| unwritten.clone());
-        self.serve_sockets(turn, events);
+        self.serve_sockets(guard, events);
         if !self.waits.is_empty() {
-            self.resume_due(turn);
+            self.resume_due(guard);
         }
-        self.send_own_invalidations(turn, mail);
+        self.send_own_invalidations(guard, mail);
         self.worker.meter.end_batch(self.worker.executor.end_batch());
-        self.worker.executor.help_expiry(&turn.batch);
-        self.worker.outbox.end_batch(turn, turn.server.data.log().end() != log_end);
-        self.flush_deferred(turn);
+        self.worker.executor.help_expiry(&guard.batch);
+        self.worker.outbox.end_batch(guard, guard.server.data.log().end() != log_end);
+        self.flush_deferred(guard);
         // Continue long replies last, so that they do not delay short ones.
         for token in unwritten.into_iter().flatten() {
             self.worker.outbox.allow_next_part(token);
-            self.flush(turn, token);
+            self.flush(guard, token);
         }
-        self.flush_held(turn);
+        self.flush_held(guard);
         if !self.worker.outbox.commits.is_idle() {
-            self.flush_committed(turn);
+            self.flush_committed(guard);
         }
     }
 
     /// Sends output whose writes have reached the in-sync replicas. The thread that commits further writes wakes this
     /// one by mail.
     #[inline(never)]
-    fn flush_committed(&mut self, turn: &mut Turn<'_>) {
-        let commits = turn.server.data.commits();
+    fn flush_committed(&mut self, guard: &mut BatchGuard<'_>) {
+        let commits = guard.server.data.commits();
         let (tokens, receipts) = self.worker.outbox.commits.take_due(commits);
         for token in tokens {
-        self.flush(turn, token);
+        self.flush(guard, token);
         }
         drop(receipts);
         self.worker.outbox.commits.count(commits);
-        self.flush_held(turn);
+        self.flush_held(guard);
     }
 
     /// Serves the connections that have an event, or data left from the last batch.
-    fn serve_sockets(&mut self, turn: &mut Turn<'_>, events: &Events) {
+    fn serve_sockets(&mut self, guard: &mut BatchGuard<'_>, events: &Events) {
         let mut unread = std::mem::take(&mut self.worker.input.unread);
-        let link = match turn.server.replication.link() {
+        let link = match guard.server.replication.link() {
             0 => None,
-            client => turn.state().token_of(client).map(Token),
+            client => guard.state().token_of(client).map(Token),
         };
         // Serve the master first. It sends a write here before acknowledging it, so a client may expect to read it.
         let behind_since = link.and_then(|Token(link)| {
             if unread.remove(&link) {
-                self.serve(turn, link, Ready::READABLE);
+                self.serve(guard, link, Readiness::READABLE);
             }
             for event in events.iter().filter(|event| event.token().0 == link) {
-                self.serve(turn, link, Ready::from(event));
+                self.serve(guard, link, Readiness::from(event));
             }
             self.worker.input.unread.contains(&link).then(clock::monotonic)
         });
         while let Some(token) = unread.pop_first() {
-            self.serve(turn, token, Ready::READABLE);
+            self.serve(guard, token, Readiness::READABLE);
         }
         for event in events.iter().filter(|event| event.token() != WAKER && Some(event.token()) != link) {
-            self.serve(turn, event.token().0, Ready::from(event));
+            self.serve(guard, event.token().0, Readiness::from(event));
         }
         if let Some((Token(link), since)) = link.zip(behind_since) {
-            self.catch_up(turn, link, since.elapsed());
+            self.catch_up(guard, link, since.elapsed());
         }
     }
 
     /// Continues to read from the master, for as long as the clients of this batch took. With one read per batch, a
     /// replica with many or slow readers would fall behind.
-    fn catch_up(&mut self, turn: &mut Turn<'_>, link: usize, clients_took: Duration) {
+    fn catch_up(&mut self, guard: &mut BatchGuard<'_>, link: usize, clients_took: Duration) {
         let begin = clock::monotonic();
         while begin.elapsed() < clients_took.min(MAX_CATCH_UP) && self.worker.input.unread.remove(&link) {
-            self.serve(turn, link, Ready::READABLE);
+            self.serve(guard, link, Readiness::READABLE);
         }
     }
 
-    fn serve(&mut self, turn: &mut Turn<'_>, token: usize, ready: Ready) {
-        self.work_on(turn, token, |worker, turn, conn| {
+    fn serve(&mut self, guard: &mut BatchGuard<'_>, token: usize, ready: Readiness) {
+        self.work_on(guard, token, |worker, guard, conn| {
             if ready.closed {
                 conn.note_peer_closed(None);
             }
-            if turn.limits_user_of(conn) && !worker.meter.may_serve(conn) {
-                return if limits::is_abandoned(conn, turn.batch.real_ms) { Err(Closed) } else { Ok(()) };
+            if guard.limits_user_of(conn) && !worker.meter.may_serve(conn) {
+                return if limits::is_abandoned(conn, guard.batch.real_ms) { Err(Closed) } else { Ok(()) };
             }
             if ready.writable && !conn.is_sent() {
-                worker.flush(turn, conn)?;
+                worker.flush(guard, conn)?;
             }
             if ready.writable && conn.feed().is_some() {
-                turn.feed_replicas(&worker.executor.stats);
+                guard.feed_replicas(&worker.executor.stats);
             }
             if ready.readable && !worker.input.unread.contains(&token) || ready.closed {
-                worker.read_and_run(turn, conn)?;
+                worker.read_and_run(guard, conn)?;
             }
             Ok(())
         });
-        self.worker.memory.enforce(turn);
+        self.worker.memory.enforce(guard);
     }
 
     /// Sends as much of a connection's output as is currently allowed.
-    pub(super) fn flush(&mut self, turn: &mut Turn<'_>, token: usize) {
-        self.work_on(turn, token, |worker, turn, conn| worker.flush(turn, conn));
+    pub(super) fn flush(&mut self, guard: &mut BatchGuard<'_>, token: usize) {
+        self.work_on(guard, token, |worker, guard, conn| worker.flush(guard, conn));
     }
 
     /// Sends output that was deferred until the batch ended or the mailbox was drained.
     #[inline]
-    pub(super) fn flush_deferred(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn flush_deferred(&mut self, guard: &mut BatchGuard<'_>) {
         for token in self.worker.outbox.take_deferred() {
-            self.flush(turn, token);
+            self.flush(guard, token);
         }
     }
 
     /// Sends the replies whose writes are in the AOF now. The `aof` thread sends a message when there are more.
     #[inline]
-    pub(super) fn flush_held(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn flush_held(&mut self, guard: &mut BatchGuard<'_>) {
         while self.worker.outbox.has_held() {
             for token in self.worker.outbox.take_held() {
-                self.flush(turn, token);
+                self.flush(guard, token);
             }
             if self.worker.outbox.has_held()
-                && self.worker.outbox.await_disk(turn.server.disk.aof().replies())
+                && self.worker.outbox.await_disk(guard.server.disk.aof().replies())
             {
                 return;
             }
@@ -240,44 +240,44 @@ impl IoThread {
     }
 
     /// Resumes the clients whose wait is over, except those that get their reply by mail.
-    fn resume_due(&mut self, turn: &mut Turn<'_>) {
-        let server = turn.server;
+    fn resume_due(&mut self, guard: &mut BatchGuard<'_>) {
+        let server = guard.server;
         let now_ms = clock::steady_ms();
         let mut check = WaitCheck::new(server, now_ms);
         for token in self.waits.to_poll(&server.data) {
-            let waiting = turn.state().get(token).and_then(|conn| conn.waiting());
+            let waiting = guard.state().get(token).and_then(|conn| conn.waiting());
             if waiting.is_some_and(|waiting| check.is_over(&waiting.wait)) {
-                self.resume(turn, token, None);
+                self.resume(guard, token, None);
             }
         }
         while let Some(client) = self.waits.pop_timeout(now_ms) {
-            if let Some(conn) = turn.state().get_mut(client)
+            if let Some(conn) = guard.state().get_mut(client)
                 && waits::times_out(&server.data, &self.worker.executor.stats, conn)
             {
                 let token = conn.token();
-                self.resume(turn, token, None);
+                self.resume(guard, token, None);
             }
         }
-        let batch_ms = turn.batch.real_ms;
+        let batch_ms = guard.batch.real_ms;
         self.waits.delayed.begin_round();
         while let Some(client) = self.waits.delayed.pop() {
-            if let Some(conn) = turn.state().get_mut(client)
+            if let Some(conn) = guard.state().get_mut(client)
                 && matches!(conn.wait(), Some(Wait::Delayed))
             {
                 conn.note_use(batch_ms);
                 let token = conn.token();
-                self.resume(turn, token, None);
+                self.resume(guard, token, None);
             }
         }
     }
 
     /// Resumes a waiting client: sends its reply, and runs the commands that arrived in the meantime.
-    pub(super) fn resume(&mut self, turn: &mut Turn<'_>, token: usize, posted: Option<PostedReply<'_>>) {
-        let Some(mut conn) = turn.state().take(token) else { return };
+    pub(super) fn resume(&mut self, guard: &mut BatchGuard<'_>, token: usize, posted: Option<PostedReply<'_>>) {
+        let Some(mut conn) = guard.state().take(token) else { return };
         let was_suspended = input::is_suspended(&conn);
         let waiter = conn.session().blocked().cloned();
-        let Some(waiting) = self.waits.end(&turn.server.stats, &mut conn) else {
-            return turn.state().put(conn);
+        let Some(waiting) = self.waits.end(&guard.server.stats, &mut conn) else {
+            return guard.state().put(conn);
         };
         let worker = &mut self.worker;
         let session = conn.session_mut();
@@ -291,8 +291,8 @@ impl IoThread {
                 session.note_write(write_offset);
             }
             None => waits::write_reply(
-                &turn.server.replication,
-                &turn.batch,
+                &guard.server.replication,
+                &guard.batch,
                 &waiting,
                 session.resp(),
                 &mut replies.bytes,
@@ -303,7 +303,7 @@ impl IoThread {
             session.count_command();
         }
         if let Some(waiter) = waiter {
-            worker.executor.record_unblocked(&turn.batch, &waiter, replies.bytes.len());
+            worker.executor.record_unblocked(&guard.batch, &waiter, replies.bytes.len());
         }
         replies.show_keys = matches!(wait, Wait::Keys | Wait::HandedOver | Wait::Search | Wait::Indexing);
         if wait.is_inside_command() {
@@ -313,14 +313,14 @@ impl IoThread {
             // The closed connection tells the client that the session has ended.
             session.close_after_reply();
         }
-        turn.batch.update_pauses(turn.server);
+        guard.batch.update_pauses(guard.server);
         // Spend the user's budget on pending output before running new commands.
-        let result = if conn.is_sent() { Ok(()) } else { worker.send_replies(turn, &mut conn) };
-        let result = result.and_then(|()| worker.run_kept_input(turn, &mut conn));
-        self.put_back(turn, conn, result);
+        let result = if conn.is_sent() { Ok(()) } else { worker.send_replies(guard, &mut conn) };
+        let result = result.and_then(|()| worker.run_kept_input(guard, &mut conn));
+        self.put_back(guard, conn, result);
         if was_suspended {
             // No new event will report the data that arrived while reading was suspended.
-            self.serve(turn, token, Ready::READABLE);
+            self.serve(guard, token, Readiness::READABLE);
         }
     }
 
@@ -328,31 +328,31 @@ impl IoThread {
     #[inline(always)]
     pub(super) fn work_on(
         &mut self,
-        turn: &mut Turn<'_>,
+        guard: &mut BatchGuard<'_>,
         token: usize,
-        work: impl FnOnce(&mut Worker, &mut Turn<'_>, &mut Conn) -> Result<(), Closed>,
+        work: impl FnOnce(&mut Worker, &mut BatchGuard<'_>, &mut Conn) -> Result<(), Closed>,
     ) {
-        let Some(mut conn) = turn.state().take(token) else { return };
+        let Some(mut conn) = guard.state().take(token) else { return };
         self.worker.meter.work_for(conn.session());
-        let result = work(&mut self.worker, turn, &mut conn);
-        self.put_back(turn, conn, result);
+        let result = work(&mut self.worker, guard, &mut conn);
+        self.put_back(guard, conn, result);
     }
 
     /// Returns a served connection to the thread's table, or closes it.
-    pub(super) fn put_back(&mut self, turn: &mut Turn<'_>, mut conn: Box<Conn>, result: Result<(), Closed>) {
-        if turn.cell.is_none() {
-            busy_server::serve_until_script_ends(&mut self.worker, turn, &mut conn, result.is_ok());
+    pub(super) fn put_back(&mut self, guard: &mut BatchGuard<'_>, mut conn: Box<Conn>, result: Result<(), Closed>) {
+        if guard.cell.is_none() {
+            busy_server::serve_until_script_ends(&mut self.worker, guard, &mut conn, result.is_ok());
         }
-        if turn.limits_user_of(&conn) {
+        if guard.limits_user_of(&conn) {
             self.worker.meter.report_usage();
         }
         if conn.is_closing() || result.is_err() && !self.lingers(&mut conn) {
-            return self.close(turn, conn);
+            return self.close(guard, conn);
         }
         debug_assert!(self.worker.outbox.replies.bytes.is_empty(), "replies are left for another client");
-        self.worker.memory.count(turn, &mut conn);
-        self.waits.watch(&turn.server.stats, &mut conn);
-        turn.state().put(conn);
+        self.worker.memory.count(guard, &mut conn);
+        self.waits.watch(&guard.server.stats, &mut conn);
+        guard.state().put(conn);
     }
 
     /// Whether a connection stays open for replies that wait for the AOF or a commit. A peer that has closed only its sending half, like
@@ -369,20 +369,20 @@ impl IoThread {
     }
 
     /// Begins to serve a new connection.
-    pub(super) fn open(&mut self, turn: &mut Turn<'_>, mut conn: Box<Conn>) {
+    pub(super) fn open(&mut self, guard: &mut BatchGuard<'_>, mut conn: Box<Conn>) {
         conn.session_mut().start_on(self.index);
         // The ACL rules may have changed since the connection was accepted.
-        conn.session_mut().refresh_rights(&turn.server.acl);
-        turn.state().reserve(&mut conn);
+        conn.session_mut().refresh_rights(&guard.server.acl);
+        guard.state().reserve(&mut conn);
         if self.watch_socket(&mut conn).is_err() {
-            return self.close(turn, conn);
+            return self.close(guard, conn);
         }
         self.worker.executor.stats.connections.add(1);
         // Data in the socket triggers an event, but data that is already buffered does not.
         if !conn.input().is_empty() || conn.is_interrupted() || conn.session().is(SessionFlags::TLS) {
             self.worker.input.unread.insert(conn.token());
         }
-        self.put_back(turn, conn, Ok(()));
+        self.put_back(guard, conn, Ok(()));
     }
 
     /// Registers a connection's socket with the poller. A socket that is already ready triggers an event.
@@ -394,12 +394,12 @@ impl IoThread {
 
     /// Closes a connection and unregisters it from all subsystems.
     #[inline(never)]
-    fn close(&mut self, turn: &mut Turn<'_>, mut owned: Box<Conn>) {
-        let server = turn.server;
+    fn close(&mut self, guard: &mut BatchGuard<'_>, mut owned: Box<Conn>) {
+        let server = guard.server;
         let conn = &mut *owned;
-        self.worker.outbox.close(turn, &mut self.worker.meter, conn);
+        self.worker.outbox.close(guard, &mut self.worker.meter, conn);
         let _ = self.poll.registry().deregister(conn.source());
-        turn.state().release(conn);
+        guard.state().release(conn);
         server.data.forget_waiter(conn.session_mut());
         if self.waits.end(&server.stats, conn).is_some_and(|waiting| matches!(waiting.wait, Wait::HandedOver))
         {
@@ -422,20 +422,20 @@ impl IoThread {
 
 /// The events of a socket.
 #[derive(Clone, Copy)]
-struct Ready {
+struct Readiness {
     readable: bool,
     writable: bool,
     /// The peer has closed its side, or there was an error.
     closed: bool,
 }
 
-impl Ready {
-    const READABLE: Ready = Ready { readable: true, writable: false, closed: false };
+impl Readiness {
+    const READABLE: Readiness = Readiness { readable: true, writable: false, closed: false };
 }
 
-impl From<&Event> for Ready {
-    fn from(event: &Event) -> Ready {
+impl From<&Event> for Readiness {
+    fn from(event: &Event) -> Readiness {
         let closed = event.is_read_closed() || event.is_error();
-        Ready { readable: event.is_readable(), writable: event.is_writable(), closed }
+        Readiness { readable: event.is_readable(), writable: event.is_writable(), closed }
     }
 }

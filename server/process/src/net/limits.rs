@@ -70,7 +70,7 @@ fn limit_of<'s>(settings: &'s Settings, conn: &Conn) -> &'s BufferLimit {
 pub(super) fn has_timed_out(batch: &Batch, conn: &Conn, is_full: bool) -> bool {
     let idle_ms = batch.settings.timeout_seconds as i64 * 1000;
     is_idle(conn, batch.real_ms, idle_ms)
-        || is_in_the_way(conn, batch.real_ms, is_full)
+        || has_login_timed_out(conn, batch.real_ms, is_full)
         || has_lingered(conn, batch.real_ms, is_full)
 }
 
@@ -117,7 +117,7 @@ fn is_idle(conn: &Conn, now_ms: i64, idle_ms: i64) -> bool {
 
 /// Whether a connection must be closed to make room for others: its client has not authenticated in time, and
 /// `maxclients` is reached. As long as there is room, clients may take any time.
-fn is_in_the_way(conn: &Conn, now_ms: i64, is_full: bool) -> bool {
+fn has_login_timed_out(conn: &Conn, now_ms: i64, is_full: bool) -> bool {
     now_ms - conn.session().created_ms() > LOGIN_MS
         && (conn.session().is(SessionFlags::RESERVED) || is_full && conn.session().is_anonymous())
 }

@@ -1,8 +1,8 @@
 //! Handles the messages in an IO thread's mailbox.
 
 use super::io_thread::PostedReply;
-use super::reassign::Plan;
-use super::turn::Turn;
+use super::reassign::ReassignmentPlan;
+use super::guard::BatchGuard;
 use super::{Closed, IoThread, limits, uncommitted};
 use node::ServiceLevel;
 use os::Shrink;
@@ -12,9 +12,9 @@ use store::shard_channel_gone;
 
 impl IoThread {
     /// Handles messages from other threads, with `mail` as a buffer.
-    pub(super) fn read_mail(&mut self, turn: &mut Turn<'_>, mail: &mut Vec<Mail>) {
+    pub(super) fn read_mail(&mut self, guard: &mut BatchGuard<'_>, mail: &mut Vec<Mail>) {
         self.mailbox.take(mail);
-        let settings = &turn.batch.settings;
+        let settings = &guard.batch.settings;
         let mut plain_left = settings.max_new_connections_per_cycle;
         let mut tls_left = settings.max_new_tls_connections_per_cycle;
         let mut later = Vec::new();
@@ -29,115 +29,115 @@ impl IoThread {
                 }
                 *left -= 1;
             }
-            self.handle(turn, message, &mut receipts);
+            self.handle(guard, message, &mut receipts);
         }
         mail.shrink_if_sparse();
         if !later.is_empty() {
             self.mailbox.put_back(later);
         }
-        self.flush_deferred(turn);
+        self.flush_deferred(guard);
         drop(receipts);
-        self.worker.memory.enforce(turn);
+        self.worker.memory.enforce(guard);
     }
 
     /// Reads the mailbox before the batch ends if replies are waiting for invalidation messages. This lets
     /// invalidations for this thread's own clients go out in the same batch.
     #[inline]
-    pub(super) fn send_own_invalidations(&mut self, turn: &mut Turn<'_>, mail: &mut Vec<Mail>) {
+    pub(super) fn send_own_invalidations(&mut self, guard: &mut BatchGuard<'_>, mail: &mut Vec<Mail>) {
         /// The longest chain of messages: `Broadcast`, `Invalidate`, `Redirected`, `Confirmed`.
         const STEPS: usize = 4;
         if self.worker.outbox.take_awaits_mail() {
             for _ in 0..STEPS {
-            self.read_mail(turn, mail);
+            self.read_mail(guard, mail);
             }
         }
     }
 
-    fn handle(&mut self, turn: &mut Turn<'_>, message: Mail, receipts: &mut Vec<Receipts>) {
+    fn handle(&mut self, guard: &mut BatchGuard<'_>, message: Mail, receipts: &mut Vec<Receipts>) {
         match message {
-            Mail::Connection(conn) => self.open(turn, conn),
-            Mail::Reassign(order) => self.plan = Plan::new(turn, order),
+            Mail::Connection(conn) => self.open(guard, conn),
+            Mail::Reassign(order) => self.plan = ReassignmentPlan::new(guard, order),
             Mail::Wake | Mail::Barrier(_) => {}
-            Mail::Arrived { client } => self.adopt(turn, client),
+            Mail::Arrived { client } => self.adopt(guard, client),
             Mail::Deliver { delivery, served } => {
                 for &client in delivery.clients.iter().filter(|client| !served.contains(client)) {
-                    self.push_to_output(turn, client, delivery.ticket, |session, output| {
+                    self.push_to_output(guard, client, delivery.ticket, |session, output| {
                         delivery.share(session, output)
                     });
                 }
             }
             Mail::ShardChannelGone { name, clients } => {
                 for &client in clients.iter() {
-                    self.push(turn, client, |session, out| shard_channel_gone(session, &name, out));
+                    self.push(guard, client, |session, out| shard_channel_gone(session, &name, out));
                 }
             }
             Mail::Invalidate { client, invalidation } => {
-                let server = turn.server;
+                let server = guard.server;
                 let ticket = server.data.commits().ticket_for_all(server.data.log());
-                self.push_to_output(turn, client, ticket, |session, output| {
+                self.push_to_output(guard, client, ticket, |session, output| {
                     let out = output.for_appending();
                     store::give_invalidation(&server.mailboxes, session, &invalidation, out)
                 });
                 self.keep_receipts(ticket, invalidation.receipts, receipts);
             }
             Mail::Redirected { client, origin: (origin, thread), keys, receipts: of_message } => {
-                let ticket = turn.server.data.commits().ticket_for_all(turn.server.data.log());
+                let ticket = guard.server.data.commits().ticket_for_all(guard.server.data.log());
                 self.keep_receipts(ticket, of_message, receipts);
-                if turn.state().token_of(client).is_none() {
-                    turn.server
+                if guard.state().token_of(client).is_none() {
+                    guard.server
                         .mailboxes
                         .post(thread, Mail::RedirectBroke { client: origin, target: client });
                 }
-                self.push_to_output(turn, client, ticket, |session, output| {
+                self.push_to_output(guard, client, ticket, |session, output| {
                     store::give_redirected(session, &keys, output.for_appending())
                 });
             }
-            Mail::Broadcast => turn.server.data.tracking().broadcast(&turn.server.mailboxes, self.index),
+            Mail::Broadcast => guard.server.data.tracking().broadcast(&guard.server.mailboxes, self.index),
             Mail::AwaitReceipt { client, receipt } => {
-                if let Some(conn) = turn.state().get_mut(client) {
+                if let Some(conn) = guard.state().get_mut(client) {
                     conn.session_mut().await_receipt(receipt);
                 }
             }
             Mail::Confirmed { client } => {
-                if let Some(token) = turn.state().token_of(client) {
-                    self.release(turn, token);
+                if let Some(token) = guard.state().token_of(client) {
+                    self.release(guard, token);
                 }
             }
             Mail::RedirectBroke { client, target } => {
-                self.push(turn, client, |session, out| store::redirect_broke(session, target, out));
+                self.push(guard, client, |session, out| store::redirect_broke(session, target, out));
             }
-            Mail::Monitored { client, bytes } => self.push(turn, client, |session, out| {
+            Mail::Monitored { client, bytes } => self.push(guard, client, |session, out| {
                 if session.is(SessionFlags::MONITOR) {
                     out.extend_from_slice(&bytes);
                 }
             }),
-            Mail::Push { client, bytes } => self.push(turn, client, |_, out| out.extend_from_slice(&bytes)),
+            Mail::Push { client, bytes } => self.push(guard, client, |_, out| out.extend_from_slice(&bytes)),
             Mail::Unblock { client, reply, write_offset, ticket } => {
-                if let Some(token) = turn.state().token_of(client) {
-                    self.resume(turn, token, Some(PostedReply { bytes: &reply, write_offset, ticket }));
+                if let Some(token) = guard.state().token_of(client) {
+                    self.resume(guard, token, Some(PostedReply { bytes: &reply, write_offset, ticket }));
                 }
             }
-            Mail::KeyReady { db, key } => self.worker.executor.serve_key(&turn.batch, db, key),
+            Mail::KeyReady { db, key } => self.worker.executor.serve_key(&guard.batch, db, key),
             Mail::Kill { client } => {
-                if let Some(token) = turn.state().token_of(client) {
-                    self.work_on(turn, token, |_, _, _| Err(Closed));
+                if let Some(token) = guard.state().token_of(client) {
+                    self.work_on(guard, token, |_, _, _| Err(Closed));
                 }
             }
             Mail::LogMoved => {
-                turn.feed_replicas(&self.worker.executor.stats);
-                self.flush_held(turn);
-                let server = turn.server;
+                guard.feed_replicas(&self.worker.executor.stats);
+                self.flush_held(guard);
+                let server = guard.server;
                 if let Some(cluster) = &server.cluster {
                 cluster.publish_committed();
                 }
                 if self.index == 0
                     && let Some(bytes) = server.replication.owed_acknowledgement()
                 {
-                    self.push(turn, server.replication.link(), |_, out| out.extend_from_slice(&bytes));
+                    self.push(guard, server.replication.link(), |_, out| out.extend_from_slice(&bytes));
                 }
             }
-            Mail::ServedBesideScript => self.revisit_all(turn),
-            Mail::Sweep => self.sweep(turn),
+            Mail::ServedBesideScript => self.revisit_all(guard),
+            Mail::Sweep => self.sweep(guard),
             Mail::ReleaseMemory(_purge) => os::memory::release_free_pages(),
         }
     }
@@ -153,22 +153,22 @@ impl IoThread {
     }
 
     /// Resumes a client once the invalidation messages caused by its writes no longer hold it back.
-    fn release(&mut self, turn: &mut Turn<'_>, token: usize) {
-        self.work_on(turn, token, |worker, turn, conn| {
-            if turn.holds_for_receipt(conn) {
+    fn release(&mut self, guard: &mut BatchGuard<'_>, token: usize) {
+        self.work_on(guard, token, |worker, guard, conn| {
+            if guard.holds_for_receipt(conn) {
                 return Ok(());
             }
             conn.session_mut().forget_receipt();
             if conn.is_interrupted() {
                 worker.input.unread.insert(token);
             }
-            worker.flush(turn, conn)
+            worker.flush(guard, conn)
         });
     }
 
     /// Appends unsolicited output for a client. It is sent after the mailbox has been drained.
-    fn push(&mut self, turn: &mut Turn<'_>, client: u64, append: impl FnOnce(&mut Session, &mut Vec<u8>)) {
-        self.push_to_output(turn, client, Ticket::default(), |session, output| {
+    fn push(&mut self, guard: &mut BatchGuard<'_>, client: u64, append: impl FnOnce(&mut Session, &mut Vec<u8>)) {
+        self.push_to_output(guard, client, Ticket::default(), |session, output| {
             append(session, output.for_appending())
         });
     }
@@ -176,46 +176,46 @@ impl IoThread {
     /// Like [`IoThread::push`], for output that can contain shared strings or reveal uncommitted writes.
     fn push_to_output(
         &mut self,
-        turn: &mut Turn<'_>,
+        guard: &mut BatchGuard<'_>,
         client: u64,
         ticket: Ticket,
         append: impl FnOnce(&mut Session, &mut Output),
     ) {
-        let Some(token) = turn.state().token_of(client) else { return };
-        let Some(mut conn) = turn.state().take(token) else { return };
-        self.worker.outbox.push(turn, &mut conn, ticket, append);
-        self.put_back(turn, conn, Ok(()));
+        let Some(token) = guard.state().token_of(client) else { return };
+        let Some(mut conn) = guard.state().take(token) else { return };
+        self.worker.outbox.push(guard, &mut conn, ticket, append);
+        self.put_back(guard, conn, Ok(()));
     }
 
     /// Rechecks all connections after another worker served them during a slow script.
-    fn revisit_all(&mut self, turn: &mut Turn<'_>) {
-        let tokens: Vec<usize> = turn.state().iter().map(|conn| conn.token()).collect();
+    fn revisit_all(&mut self, guard: &mut BatchGuard<'_>) {
+        let tokens: Vec<usize> = guard.state().iter().map(|conn| conn.token()).collect();
         for token in tokens {
-        self.revisit(turn, token);
+        self.revisit(guard, token);
         }
     }
 
     /// Resumes reading and writing on a connection that another worker has served.
-    pub(super) fn revisit(&mut self, turn: &mut Turn<'_>, token: usize) {
+    pub(super) fn revisit(&mut self, guard: &mut BatchGuard<'_>, token: usize) {
         self.worker.input.unread.insert(token);
-        self.work_on(turn, token, |worker, turn, conn| match conn.is_sent() && conn.is_waiting() {
+        self.work_on(guard, token, |worker, guard, conn| match conn.is_sent() && conn.is_waiting() {
             true => Ok(()),
-            false => worker.flush(turn, conn),
+            false => worker.flush(guard, conn),
         });
     }
 
     /// Disconnects clients that have been idle or over their soft output limit for too long, and waiting clients if
     /// this node is [gone](ServiceLevel::Gone). Updates the memory accounting for the rest.
-    fn sweep(&mut self, turn: &mut Turn<'_>) {
-        let server = turn.server;
-        let now_ms = turn.batch.real_ms;
-        let is_full = server.stats.connected.load(Relaxed) >= turn.batch.settings.maxclients as i64;
+    fn sweep(&mut self, guard: &mut BatchGuard<'_>) {
+        let server = guard.server;
+        let now_ms = guard.batch.real_ms;
+        let is_full = server.stats.connected.load(Relaxed) >= guard.batch.settings.maxclients as i64;
         self.worker.meter.report_usage();
-        let is_gone = turn.batch.service == ServiceLevel::Gone;
-        let must_leave = |conn: &Conn| is_gone && would_wait_in_vain(conn);
-        let is_down = turn.batch.routing.as_ref().is_some_and(|routing| !routing.state_ok);
+        let is_gone = guard.batch.service == ServiceLevel::Gone;
+        let must_leave = |conn: &Conn| is_gone && is_waiting_on_node(conn);
+        let is_down = guard.batch.routing.as_ref().is_some_and(|routing| !routing.state_ok);
         let mut to_check = Vec::new();
-        for (token, conn) in turn.cell.iter_mut().flat_map(|state| state.iter_mut()) {
+        for (token, conn) in guard.cell.iter_mut().flat_map(|state| state.iter_mut()) {
             if conn.session().is(SessionFlags::LIMITED) {
                 self.worker.memory.note_user(conn.session());
             }
@@ -223,18 +223,18 @@ impl IoThread {
             conn.age_work();
             if !conn.output().is_empty()
                 || must_leave(conn)
-                || limits::has_timed_out(&turn.batch, conn, is_full)
+                || limits::has_timed_out(&guard.batch, conn, is_full)
             {
                 to_check.push(token);
             }
         }
         for token in to_check {
-            if turn.state().get(token).is_some_and(|conn| conn.session().receipt().is_some()) {
+            if guard.state().get(token).is_some_and(|conn| conn.session().receipt().is_some()) {
                 // The thread that must send the invalidations may be stuck in a slow script.
-                self.release(turn, token);
+                self.release(guard, token);
             }
-            self.work_on(turn, token, |worker, turn, conn| {
-                if must_leave(conn) || limits::has_timed_out(&turn.batch, conn, is_full) {
+            self.work_on(guard, token, |worker, guard, conn| {
+                if must_leave(conn) || limits::has_timed_out(&guard.batch, conn, is_full) {
                     // Otherwise the half-closed connection would stay open for its held replies.
                     if conn.peer_closed() {
                         conn.close_asap();
@@ -244,23 +244,23 @@ impl IoThread {
                 worker.outbox.commits.release(server.data.commits(), conn, &mut Vec::new());
                 if is_down && !conn.uncommitted().is_empty() {
                     uncommitted::give_up(server.data.commits(), conn);
-                    worker.flush(turn, conn)?;
+                    worker.flush(guard, conn)?;
                 }
-                if limits::is_over_limit(&turn.batch, conn) {
-                    return Err(limits::close_for_output(&turn.batch, &worker.executor.stats, conn));
+                if limits::is_over_limit(&guard.batch, conn) {
+                    return Err(limits::close_for_output(&guard.batch, &worker.executor.stats, conn));
                 }
                 Ok(())
             });
         }
-        turn.state().shrink();
-        self.worker.shrink(!turn.state().is_empty());
-        server.client_memory.count_all(turn.index, turn.state(), now_ms);
-        self.worker.memory.enforce(turn);
+        guard.state().shrink();
+        self.worker.shrink(!guard.state().is_empty());
+        server.client_memory.count_all(guard.index, guard.state(), now_ms);
+        self.worker.memory.enforce(guard);
     }
 }
 
 /// Whether a client waits for a reply or for messages, and so would not notice that this node is [gone](ServiceLevel::Gone).
-fn would_wait_in_vain(conn: &Conn) -> bool {
+fn is_waiting_on_node(conn: &Conn) -> bool {
     const SERVERS: SessionFlags =
         SessionFlags::SENTINEL.union(SessionFlags::MASTER).union(SessionFlags::REPLICA);
     let waits = conn.is_held() || conn.is_waiting() || conn.session().is(SessionFlags::SUBSCRIBED);

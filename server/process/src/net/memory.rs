@@ -1,6 +1,6 @@
 //! Client eviction: enforces `maxmemory-clients` and per-user memory limits.
 
-use super::turn::Turn;
+use super::guard::BatchGuard;
 use acl::{Resource, Usage};
 use node::Server;
 use os::log;
@@ -31,11 +31,11 @@ pub(super) struct ClientEviction {
 impl ClientEviction {
     /// Counts the memory of a connection, if a limit applies to it.
     #[inline]
-    pub(super) fn count(&mut self, turn: &Turn<'_>, conn: &mut Conn) {
-        let is_user_limited = turn.limits_user_of(conn)
+    pub(super) fn count(&mut self, guard: &BatchGuard<'_>, conn: &mut Conn) {
+        let is_user_limited = guard.limits_user_of(conn)
             && conn.session().membership().is_some_and(|own| own.usage.limit(Resource::Memory) > 0);
-        if is_user_limited || turn.batch.settings.client_memory_limit_bytes > 0 {
-            turn.server.client_memory.count(conn.session().thread(), conn);
+        if is_user_limited || guard.batch.settings.client_memory_limit_bytes > 0 {
+            guard.server.client_memory.count(conn.session().thread(), conn);
         }
         if is_user_limited {
             self.note_user(conn.session());
@@ -53,32 +53,32 @@ impl ClientEviction {
 
     /// Whether `maxmemory-clients` or the limit of this client's user is exceeded. If so, the caller interrupts the
     /// pipeline, which resumes after eviction unless this client was evicted.
-    pub(super) fn is_reached(&mut self, turn: &Turn<'_>, conn: &mut Conn) -> bool {
-        self.count(turn, conn);
-        let limit_bytes = turn.batch.settings.client_memory_limit_bytes;
-        limit_bytes > 0 && turn.server.client_memory.is_over(limit_bytes)
-            || turn.limits_user_of(conn)
+    pub(super) fn is_reached(&mut self, guard: &BatchGuard<'_>, conn: &mut Conn) -> bool {
+        self.count(guard, conn);
+        let limit_bytes = guard.batch.settings.client_memory_limit_bytes;
+        limit_bytes > 0 && guard.server.client_memory.is_over(limit_bytes)
+            || guard.limits_user_of(conn)
                 && conn.session().membership().is_some_and(|own| own.usage.is_over_memory())
     }
 
     /// Disconnects clients while a limit is exceeded.
     #[inline]
-    pub(super) fn enforce(&mut self, turn: &mut Turn<'_>) {
-        let limit_bytes = turn.batch.settings.client_memory_limit_bytes;
+    pub(super) fn enforce(&mut self, guard: &mut BatchGuard<'_>) {
+        let limit_bytes = guard.batch.settings.client_memory_limit_bytes;
         if limit_bytes > 0 || self.bytes > 0 {
-            self.enforce_client_limit(turn, limit_bytes);
+            self.enforce_client_limit(guard, limit_bytes);
         }
         if !self.over_memory.is_empty() {
-            self.enforce_user_limits(turn);
+            self.enforce_user_limits(guard);
         }
     }
 
     /// Evicts clients of users that are over their memory limit. If a slow script prevents this, the next check
     /// retries.
     #[cold]
-    fn enforce_user_limits(&mut self, turn: &mut Turn<'_>) {
-        let server = turn.server;
-        let now_ms = turn.batch.real_ms;
+    fn enforce_user_limits(&mut self, guard: &mut BatchGuard<'_>) {
+        let server = guard.server;
+        let now_ms = guard.batch.real_ms;
         if now_ms < self.retry_users_ms {
             return self.over_memory.clear();
         }
@@ -87,7 +87,7 @@ impl ClientEviction {
                 |conn: &Conn| conn.session().membership().is_some_and(|own| Arc::ptr_eq(&own.usage, &usage));
             let is_over = || usage.is_over_memory();
             let closed =
-                turn.with_exclusive(|exclusive, _| close_largest(server, exclusive, now_ms, is_own, is_over));
+                guard.with_exclusive(|exclusive, _| close_largest(server, exclusive, now_ms, is_own, is_over));
             usage.totals.evicted.fetch_add(closed.unwrap_or(0), Relaxed);
             if usage.is_over_memory() {
                 // The other clients are protected by CLIENT NO-EVICT.
@@ -97,16 +97,16 @@ impl ClientEviction {
     }
 
     #[cold]
-    fn enforce_client_limit(&mut self, turn: &mut Turn<'_>, limit_bytes: u64) {
+    fn enforce_client_limit(&mut self, guard: &mut BatchGuard<'_>, limit_bytes: u64) {
         let is_new = limit_bytes != std::mem::replace(&mut self.bytes, limit_bytes);
-        let now_ms = turn.batch.real_ms;
-        let is_due = turn.server.client_memory.is_over(limit_bytes) && now_ms >= self.retry_ms;
+        let now_ms = guard.batch.real_ms;
+        let is_due = guard.server.client_memory.is_over(limit_bytes) && now_ms >= self.retry_ms;
         if limit_bytes == 0 || !is_new && !is_due {
             return;
         }
-        let server = turn.server;
+        let server = guard.server;
         let is_over = || server.client_memory.is_over(limit_bytes);
-        let is_done = turn.with_exclusive(|exclusive, _| {
+        let is_done = guard.with_exclusive(|exclusive, _| {
             close_largest(server, exclusive, now_ms, |_| true, is_over);
             !is_over()
         });

@@ -30,7 +30,7 @@ const PROBES_PER_SECOND: u8 = 5;
 const PROBE_BYTES_MAX: usize = 512;
 
 /// Attributes this thread's work to the user that it is currently serving.
-pub(super) struct Meter {
+pub(super) struct UsageMeter {
     stats: Arc<ThreadStats>,
     /// The instant up to which the thread's time counters are current.
     counted_until: Instant,
@@ -38,7 +38,7 @@ pub(super) struct Meter {
     usage: Option<Arc<Usage>>,
     /// The thread's counters when it began to work for this user, or at its last report.
     before: UsageDelta,
-    /// The result of [`Meter::cpu_nanos`] when `before` was sampled.
+    /// The result of [`UsageMeter::cpu_nanos`] when `before` was sampled.
     cpu_nanos_before: Option<u64>,
     has_other_threads: bool,
     /// When the thread has run this many commands in total, the budgets must be checked.
@@ -50,9 +50,9 @@ pub(super) struct Meter {
     probed_second: i64,
 }
 
-impl Meter {
-    pub(super) fn new(stats: Arc<ThreadStats>) -> Meter {
-        Meter {
+impl UsageMeter {
+    pub(super) fn new(stats: Arc<ThreadStats>) -> UsageMeter {
+        UsageMeter {
             stats,
             counted_until: clock::monotonic(),
             usage: None,

@@ -29,7 +29,7 @@ mod pipeline;
 mod pool;
 mod reassign;
 mod replication;
-mod turn;
+mod guard;
 mod uncommitted;
 mod waits;
 mod worker;

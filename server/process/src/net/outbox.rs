@@ -13,8 +13,8 @@
 
 use super::Closed;
 use super::limits::{close_for_output, is_over_hard_limit, is_over_limit};
-use super::meter::Meter;
-use super::turn::Turn;
+use super::meter::UsageMeter;
+use super::guard::BatchGuard;
 use super::uncommitted::CommitWaits;
 use commands::{ServerConditions, Replies};
 use config::AppendFsync;
@@ -59,16 +59,16 @@ pub(super) enum Phase {
 
 /// How much of a connection's output may be sent now.
 #[derive(Clone, Copy)]
-enum Allowance {
+enum SendAllowance {
     UpTo(usize),
     /// Chunks of this size, for as long as the user stays within its rate limits.
     Metered(usize),
-    Nothing(Until),
+    Nothing(HoldUntil),
 }
 
 /// The event that output waits for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Until {
+enum HoldUntil {
     /// The AOF has the log up to [`Conn::held_until`].
     OnDisk,
     /// The in-sync replicas have the writes of the first ticket in [`Conn::uncommitted`].
@@ -90,11 +90,11 @@ pub(super) struct Outbox {
     /// The number of new reply bytes already moved to the connection: everything through the last large string.
     string_bytes: usize,
     pub phase: Phase,
-    /// Tokens of connections that wait for [`Until::EndOfBatch`].
+    /// Tokens of connections that wait for [`HoldUntil::EndOfBatch`].
     deferred: Vec<usize>,
-    /// Tokens of connections that wait for [`Until::NextBatch`]. Their sockets get no event.
+    /// Tokens of connections that wait for [`HoldUntil::NextBatch`]. Their sockets get no event.
     unwritten: BTreeSet<usize>,
-    /// Tokens of connections that wait for [`Until::OnDisk`], and the lowest and highest offset that they wait for.
+    /// Tokens of connections that wait for [`HoldUntil::OnDisk`], and the lowest and highest offset that they wait for.
     held: Vec<usize>,
     held_from: u64,
     held_until: u64,
@@ -147,7 +147,7 @@ impl Outbox {
     /// Appends output that is not a reply. It is sent with the deferred output, or when `ticket` is committed.
     pub(super) fn push(
         &mut self,
-        turn: &Turn<'_>,
+        guard: &BatchGuard<'_>,
         conn: &mut Conn,
         ticket: Ticket,
         append: impl FnOnce(&mut Session, &mut Output),
@@ -157,13 +157,13 @@ impl Outbox {
         conn.push(append);
         if !ticket.is_none() && conn.output().len() > old_bytes {
             self.commits.hold(conn, old_bytes, ticket);
-            self.commits.release(turn.server.data.commits(), conn, &mut Vec::new());
+            self.commits.release(guard.server.data.commits(), conn, &mut Vec::new());
             if conn.uncommitted().is_empty() && !was_empty {
                 self.deferred.push(conn.token());
             }
         }
         // Existing output is already waiting for an event. Flush it early only to disconnect a client over its limit.
-        let is_due = if was_empty { !conn.output().is_empty() } else { is_over_limit(&turn.batch, conn) };
+        let is_due = if was_empty { !conn.output().is_empty() } else { is_over_limit(&guard.batch, conn) };
         if is_due {
             self.deferred.push(conn.token());
         }
@@ -173,12 +173,12 @@ impl Outbox {
     #[inline]
     pub(super) fn send_replies(
         &mut self,
-        turn: &Turn<'_>,
-        meter: &mut Meter,
+        guard: &BatchGuard<'_>,
+        meter: &mut UsageMeter,
         conn: &mut Conn,
     ) -> Result<(), Closed> {
         if conn.session().is(SessionFlags::CHANGED_CLUSTER)
-            && let Some(cluster) = &turn.server.cluster
+            && let Some(cluster) = &guard.server.cluster
         {
             cluster.write_changes_of(conn.session_mut());
         }
@@ -187,20 +187,20 @@ impl Outbox {
         self.awaits_mail |= conn.session().receipt().is_some();
         let shows_keys = mem::take(&mut self.replies.show_keys);
         let mut shown_offset = conn.session().last_write_offset();
-        if turn.batch.settings.appendfsync == AppendFsync::Always && !turn.batch.is(ServerConditions::DISK_FAILED) {
+        if guard.batch.settings.appendfsync == AppendFsync::Always && !guard.batch.is(ServerConditions::DISK_FAILED) {
             // Replies can reveal any client's writes, and clients must not see data that a power failure could undo.
             if shows_keys {
-                shown_offset = turn.server.data.log().end();
+                shown_offset = guard.server.data.log().end();
             }
             if !conn.output().is_empty() {
                 shown_offset = shown_offset.max(conn.held_until());
             }
         }
-        if turn.server.disk.aof().replies().holds(shown_offset, clock::steady_ms) {
+        if guard.server.disk.aof().replies().holds(shown_offset, clock::steady_ms) {
             conn.hold_for_disk(shown_offset);
             self.awaits_log |= shown_offset > conn.session().last_write_offset();
         }
-        self.flush(turn, meter, conn)
+        self.flush(guard, meter, conn)
     }
 
     /// Holds the new replies until the writes that they depend on are committed.
@@ -214,22 +214,22 @@ impl Outbox {
     /// Sends as much of a connection's output as is allowed, buffers the rest, and checks the output limits.
     pub(super) fn flush(
         &mut self,
-        turn: &Turn<'_>,
-        meter: &mut Meter,
+        guard: &BatchGuard<'_>,
+        meter: &mut UsageMeter,
         conn: &mut Conn,
     ) -> Result<(), Closed> {
         let bytes = conn.output().len() + self.replies.bytes.len();
-        if bytes > SMALL_REPLIES_BYTES && is_over_hard_limit(&turn.batch, conn, bytes) {
+        if bytes > SMALL_REPLIES_BYTES && is_over_hard_limit(&guard.batch, conn, bytes) {
             self.replies.bytes = Vec::with_capacity(REPLIES_BYTES);
-            return Err(close_for_output(&turn.batch, &self.stats, conn));
+            return Err(close_for_output(&guard.batch, &self.stats, conn));
         }
         if !conn.uncommitted().is_empty() {
-            self.commits.release(turn.server.data.commits(), conn, &mut self.replies.bytes);
+            self.commits.release(guard.server.data.commits(), conn, &mut self.replies.bytes);
         }
-        let allowance = self.allowance(turn, meter, conn);
-        if let Allowance::Nothing(until) = allowance {
+        let allowance = self.allowance(guard, meter, conn);
+        if let SendAllowance::Nothing(until) = allowance {
             self.keep(conn, until);
-            if until == Until::EndOfBatch {
+            if until == HoldUntil::EndOfBatch {
                 return Ok(());
             }
         } else {
@@ -237,7 +237,7 @@ impl Outbox {
             if is_closing && conn.may_close_in_order() {
                 conn.socket().cork();
             }
-            if let Err(error) = self.write(turn, meter, conn, allowance) {
+            if let Err(error) = self.write(guard, meter, conn, allowance) {
                 conn.note_write_error(&error);
                 return self.handle_write_error(conn);
             }
@@ -249,67 +249,67 @@ impl Outbox {
         }
         if conn.output().is_empty() {
             conn.note_drained();
-        } else if is_over_limit(&turn.batch, conn) {
-            return Err(close_for_output(&turn.batch, &self.stats, conn));
+        } else if is_over_limit(&guard.batch, conn) {
+            return Err(close_for_output(&guard.batch, &self.stats, conn));
         }
         Ok(())
     }
 
     /// Decides how much of a connection's output may be sent now.
     #[inline]
-    fn allowance(&self, turn: &Turn<'_>, meter: &mut Meter, conn: &mut Conn) -> Allowance {
-        if conn.held_until() > 0 && awaits_disk(turn, conn) {
-            return Allowance::Nothing(Until::OnDisk);
+    fn allowance(&self, guard: &BatchGuard<'_>, meter: &mut UsageMeter, conn: &mut Conn) -> SendAllowance {
+        if conn.held_until() > 0 && awaits_disk(guard, conn) {
+            return SendAllowance::Nothing(HoldUntil::OnDisk);
         }
         if conn.uncommitted().free_bytes() == 0 {
-            return Allowance::Nothing(Until::Committed);
+            return SendAllowance::Nothing(HoldUntil::Committed);
         }
         let new_bytes = self.replies.bytes.len();
         let is_closing = conn.session().is(SessionFlags::CLOSE_AFTER_REPLY);
         // The replicas get a write before its client gets the reply.
-        if turn.server.replication.holds_replies(conn.session().last_write_offset()) {
+        if guard.server.replication.holds_replies(conn.session().last_write_offset()) {
             match self.phase {
                 Phase::Serving | Phase::Collecting if !is_closing && new_bytes <= SMALL_REPLIES_BYTES => {
-                    return Allowance::Nothing(Until::EndOfBatch);
+                    return SendAllowance::Nothing(HoldUntil::EndOfBatch);
                 }
-                Phase::BesideScript if new_bytes == 0 => return Allowance::Nothing(Until::EndOfBatch),
+                Phase::BesideScript if new_bytes == 0 => return SendAllowance::Nothing(HoldUntil::EndOfBatch),
                 // The reply to SCRIPT KILL, or the error BUSY, cannot wait for the end of the script.
                 Phase::BesideScript => {}
-                _ => turn.feed_replicas(&self.stats),
+                _ => guard.feed_replicas(&self.stats),
             }
         }
-        if self.phase != Phase::Closing && turn.holds_for_receipt(conn) {
-            return Allowance::Nothing(Until::Confirmed);
+        if self.phase != Phase::Closing && guard.holds_for_receipt(conn) {
+            return SendAllowance::Nothing(HoldUntil::Confirmed);
         }
         match self.phase {
             Phase::Collecting if !is_closing && (1..=COLLECTED_BYTES).contains(&new_bytes) => {
-                Allowance::Nothing(Until::EndOfBatch)
+                SendAllowance::Nothing(HoldUntil::EndOfBatch)
             }
-            Phase::Closing | Phase::BesideScript => Allowance::UpTo(usize::MAX),
+            Phase::Closing | Phase::BesideScript => SendAllowance::UpTo(usize::MAX),
             _ if conn.session().is(SessionFlags::LIMITED) => limited_allowance(meter, conn, new_bytes),
             _ if !self.unwritten.is_empty() && self.unwritten.contains(&conn.token()) => {
-                Allowance::Nothing(Until::NextBatch)
+                SendAllowance::Nothing(HoldUntil::NextBatch)
             }
             // A client with a memory limit gets all that its socket accepts, because delayed output could exceed its limit.
-            _ if has_memory_limit(conn.session(), &turn.batch.settings) => Allowance::UpTo(usize::MAX),
-            _ => Allowance::UpTo(WRITE_BYTES),
+            _ if has_memory_limit(conn.session(), &guard.batch.settings) => SendAllowance::UpTo(usize::MAX),
+            _ => SendAllowance::UpTo(WRITE_BYTES),
         }
     }
 
     /// Moves the new replies to the connection's output buffer, to be flushed when `until` occurs.
     #[inline]
-    fn keep(&mut self, conn: &mut Conn, until: Until) {
+    fn keep(&mut self, conn: &mut Conn, until: HoldUntil) {
         conn.output_mut().append(&mut self.replies.bytes);
         match until {
-            Until::EndOfBatch => self.deferred.push(conn.token()),
-            Until::OnDisk
+            HoldUntil::EndOfBatch => self.deferred.push(conn.token()),
+            HoldUntil::OnDisk
                 if !conn.output().is_empty() || conn.session().is(SessionFlags::CLOSE_AFTER_REPLY) =>
             {
                 self.held.push(conn.token());
                 self.held_from = self.held_from.min(conn.held_until());
                 self.held_until = self.held_until.max(conn.held_until());
             }
-            Until::OnDisk | Until::Committed | Until::Confirmed | Until::NextBatch | Until::EndOfDelay => {}
+            HoldUntil::OnDisk | HoldUntil::Committed | HoldUntil::Confirmed | HoldUntil::NextBatch | HoldUntil::EndOfDelay => {}
         }
     }
 
@@ -317,24 +317,24 @@ impl Outbox {
     #[inline]
     fn write(
         &mut self,
-        turn: &Turn<'_>,
-        meter: &mut Meter,
+        guard: &BatchGuard<'_>,
+        meter: &mut UsageMeter,
         conn: &mut Conn,
-        allowance: Allowance,
+        allowance: SendAllowance,
     ) -> io::Result<()> {
-        let (Allowance::UpTo(max_bytes) | Allowance::Metered(max_bytes)) = allowance else { return Ok(()) };
+        let (SendAllowance::UpTo(max_bytes) | SendAllowance::Metered(max_bytes)) = allowance else { return Ok(()) };
         if self.replies.bytes.is_empty() && conn.is_sent() {
             return Ok(());
         }
         self.stats.writes.add(1);
         loop {
-            let written = conn.send(&mut self.replies.bytes, max_bytes, turn.batch.real_ms)?;
+            let written = conn.send(&mut self.replies.bytes, max_bytes, guard.batch.real_ms)?;
             self.spare.set(counted(self.replies.bytes.capacity()).saturating_sub(counted(REPLIES_BYTES)));
             self.stats.net_out_bytes.add(written as u64);
             if written < max_bytes || conn.output().is_empty() {
                 return Ok(());
             }
-            if let Allowance::UpTo(_) = allowance {
+            if let SendAllowance::UpTo(_) = allowance {
                 self.unwritten.insert(conn.token());
                 return Ok(());
             }
@@ -371,7 +371,7 @@ impl Outbox {
 
     /// Forgets a connection that is being closed. Sends the output that has not been offered to its socket yet: a peer
     /// that has closed only its sending half, like `printf … | nc`, still reads.
-    pub(super) fn close(&mut self, turn: &Turn<'_>, meter: &mut Meter, conn: &mut Conn) {
+    pub(super) fn close(&mut self, guard: &BatchGuard<'_>, meter: &mut UsageMeter, conn: &mut Conn) {
         self.hold_uncommitted(conn);
         self.discard_replies();
         let is_unwritten = self.unwritten.remove(&conn.token());
@@ -380,29 +380,29 @@ impl Outbox {
         if conn.is_closing() || conn.output().is_empty() || !is_kept() {
             return;
         }
-        let disk = &turn.server.disk;
-        if conn.held_until() > 0 && awaits_disk(turn, conn) {
-            disk.aof().write_batch(&turn.batch.settings, &self.stats);
+        let disk = &guard.server.disk;
+        if conn.held_until() > 0 && awaits_disk(guard, conn) {
+            disk.aof().write_batch(&guard.batch.settings, &self.stats);
         }
         let phase = mem::replace(&mut self.phase, Phase::Closing);
-        let allowance = self.allowance(turn, meter, conn);
+        let allowance = self.allowance(guard, meter, conn);
         self.phase = phase;
         // Fails if the peer has closed both halves.
-        let _ = self.write(turn, meter, conn, allowance);
+        let _ = self.write(guard, meter, conn, allowance);
     }
 
     /// Passes the batch's log entries to the AOF and the replicas, so that its replies can be sent.
-    pub(super) fn end_batch(&mut self, turn: &Turn<'_>, has_log_grown: bool) {
+    pub(super) fn end_batch(&mut self, guard: &BatchGuard<'_>, has_log_grown: bool) {
         self.phase = Phase::Flushing;
-        let disk = &turn.server.disk;
-        let settings = &turn.batch.settings;
+        let disk = &guard.server.disk;
+        let settings = &guard.batch.settings;
         let has_log_grown =
-            self.commits.take_needs_acks() && turn.server.replication.request_commit() || has_log_grown;
+            self.commits.take_needs_acks() && guard.server.replication.request_commit() || has_log_grown;
         if (mem::take(&mut self.awaits_log) || has_log_grown) && settings.appendonly {
             disk.aof().write_batch(settings, &self.stats);
         }
         if has_log_grown || !self.deferred.is_empty() {
-            turn.feed_replicas(&self.stats);
+            guard.feed_replicas(&self.stats);
         }
     }
 
@@ -459,8 +459,8 @@ impl Outbox {
 }
 
 /// Whether a connection's output depends on writes that are not yet in the AOF. If not, releases the output.
-fn awaits_disk(turn: &Turn<'_>, conn: &mut Conn) -> bool {
-    let disk = &turn.server.disk;
+fn awaits_disk(guard: &BatchGuard<'_>, conn: &mut Conn) -> bool {
+    let disk = &guard.server.disk;
     if !disk.saves().aof_write_ok() {
         // Reads are still served during a disk failure. Only replies to writes wait.
         conn.release_beyond(conn.session().last_write_offset());
@@ -474,14 +474,14 @@ fn awaits_disk(turn: &Turn<'_>, conn: &mut Conn) -> bool {
 /// Returns the allowance of a rate-limited client. New replies are written immediately. Push messages, and output that
 /// the socket did not accept, are sent at the user's rate.
 #[cold]
-fn limited_allowance(meter: &mut Meter, conn: &mut Conn, new_bytes: usize) -> Allowance {
+fn limited_allowance(meter: &mut UsageMeter, conn: &mut Conn, new_bytes: usize) -> SendAllowance {
     const GETS_MESSAGES: SessionFlags =
         SessionFlags::SUBSCRIBED.union(SessionFlags::MONITOR).union(SessionFlags::TRACKING);
     if conn.output().is_empty() {
-        return Allowance::UpTo(usize::MAX);
+        return SendAllowance::UpTo(usize::MAX);
     }
     if new_bytes == 0 && conn.session().is_any(GETS_MESSAGES) && meter.is_delayed(conn) {
-        return Allowance::Nothing(Until::EndOfDelay);
+        return SendAllowance::Nothing(HoldUntil::EndOfDelay);
     }
-    Allowance::Metered(conn.session().membership().map_or(usize::MAX, |own| own.usage.bytes_per_check()))
+    SendAllowance::Metered(conn.session().membership().map_or(usize::MAX, |own| own.usage.bytes_per_check()))
 }

@@ -4,7 +4,7 @@
 //! connections.
 
 use super::IoThread;
-use super::balance::{Balancer, Load, Order, WINDOW};
+use super::balance::{Balancer, Load, ThreadReassignment, WINDOW};
 use config::{IoThreads, strerror};
 use node::Server;
 use os::{clock, log};
@@ -22,14 +22,14 @@ const MAX_CARRIED_SECONDS: f64 = 1.0;
 pub struct IoPool {
     server: Arc<Server>,
     /// The threads that were started.
-    threads: Vec<Started>,
+    threads: Vec<IoThreadHandle>,
     window_began: Instant,
     balancer: Balancer,
     /// No thread is started before this time, because an attempt has failed.
     retry_at: Option<Instant>,
 }
 
-struct Started {
+struct IoThreadHandle {
     stats: Arc<ThreadStats>,
     /// The thread's counters at the start of the window.
     before: Counters,
@@ -73,7 +73,7 @@ impl IoPool {
             })?;
             self.server.mailboxes.open(index, mailbox);
             self.server.client_memory.add_thread(index);
-            self.threads.push(Started { stats, before: Counters::default(), carried_seconds: 0.0 });
+            self.threads.push(IoThreadHandle { stats, before: Counters::default(), carried_seconds: 0.0 });
         }
         Ok(())
     }
@@ -101,7 +101,7 @@ impl IoPool {
     }
 
     /// Returns the reassignments needed to reach a fixed number of threads.
-    fn orders_for(&mut self, wanted: usize) -> Vec<Order> {
+    fn orders_for(&mut self, wanted: usize) -> Vec<ThreadReassignment> {
         let in_use = self.server.gate.threads();
         let threads = self.try_to_start(wanted);
         let senders = match threads.cmp(&in_use) {
@@ -128,7 +128,7 @@ impl IoPool {
         let now = clock::monotonic();
         let seconds = (now - std::mem::replace(&mut self.window_began, now)).as_secs_f64();
         let mut load = Load { threads: Vec::new(), rate: 0.0, exclusive_rate: 0.0, exclusive_time: 0.0 };
-        for Started { stats, before, carried_seconds } in &mut self.threads {
+        for IoThreadHandle { stats, before, carried_seconds } in &mut self.threads {
             let after = Counters {
                 busy_nanos: stats.busy_nanos.get(),
                 commands: stats.processed.get(),

@@ -9,8 +9,8 @@
 //! [`IoState`] of one thread at all times, so commands such as CLIENT KILL never miss it.
 
 use super::IoThread;
-use super::turn::Turn;
-use super::waits::Waits;
+use super::guard::BatchGuard;
+use super::waits::WaitingClients;
 use node::Server;
 use session::{Exclusive, IoState, Mail, Reassignment};
 use std::cmp::Reverse;
@@ -23,24 +23,24 @@ const ENOUGH_WORK: u64 = 1000;
 const MAX_MOVES: usize = 256;
 
 /// A reassignment in progress.
-pub(super) struct Plan {
+pub(super) struct ReassignmentPlan {
     order: Reassignment,
     /// The clients that have not moved yet, with their new threads.
     moves: Vec<(u64, usize)>,
 }
 
-impl Plan {
+impl ReassignmentPlan {
     /// Returns `None` if the thread has nothing to share.
-    pub(super) fn new(turn: &mut Turn<'_>, order: Reassignment) -> Option<Plan> {
-        let index = turn.index;
+    pub(super) fn new(guard: &mut BatchGuard<'_>, order: Reassignment) -> Option<ReassignmentPlan> {
+        let index = guard.index;
         let moves = match order {
-            Reassignment::Share { to, percent } => match share(turn.state(), percent) {
+            Reassignment::Share { to, percent } => match share(guard.state(), percent) {
                 clients if clients.is_empty() => return None,
                 clients => clients.into_iter().map(|client| (client, to)).collect(),
             },
-            Reassignment::Distribute { threads } => distribute(turn.state(), index, threads),
+            Reassignment::Distribute { threads } => distribute(guard.state(), index, threads),
         };
-        Some(Plan { order, moves })
+        Some(ReassignmentPlan { order, moves })
     }
 
     /// Returns the number of threads that must be in use.
@@ -57,11 +57,11 @@ impl IoThread {
     ///
     /// Requires: the batch has ended.
     #[cold]
-    pub(super) fn reassign(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn reassign(&mut self, guard: &mut BatchGuard<'_>) {
         let Some(mut plan) = self.plan.take() else { return };
-        let server = turn.server;
+        let server = guard.server;
         let threads = plan.threads();
-        let has_run = turn.try_with_exclusive(|exclusive| {
+        let has_run = guard.try_with_exclusive(|exclusive| {
             // CONFIG SET may have lowered `io-threads` since the reassignment was requested.
             if threads > server.settings().io_threads.max {
                 return plan.moves.clear();
@@ -87,14 +87,14 @@ impl IoThread {
     ///
     /// Requires: the batch has ended.
     #[cold]
-    pub(super) fn move_to_first_thread(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn move_to_first_thread(&mut self, guard: &mut BatchGuard<'_>) {
         let moves: Vec<(u64, usize)> = self.worker.leaving.drain(..).map(|client| (client, 0)).collect();
-        let server = turn.server;
-        turn.with_exclusive(|exclusive, _| self.move_connections(server, exclusive, &moves));
+        let server = guard.server;
+        guard.with_exclusive(|exclusive, _| self.move_connections(server, exclusive, &moves));
         self.worker
             .input
             .unread
-            .extend(moves.iter().filter_map(|&(client, _)| turn.state().token_of(client)));
+            .extend(moves.iter().filter_map(|&(client, _)| guard.state().token_of(client)));
     }
 
     /// Moves each of these clients to its new thread, if it can leave now.
@@ -120,12 +120,12 @@ impl IoThread {
     }
 
     /// Begins to serve a connection that another thread has moved here.
-    pub(super) fn adopt(&mut self, turn: &mut Turn<'_>, client: u64) {
-        let Some(conn) = turn.state().get_mut(client) else { return };
+    pub(super) fn adopt(&mut self, guard: &mut BatchGuard<'_>, client: u64) {
+        let Some(conn) = guard.state().get_mut(client) else { return };
         let token = conn.token();
         match self.watch_socket(conn) {
-            Ok(()) => self.revisit(turn, token),
-            Err(_) => self.work_on(turn, token, |_, _, _| Err(super::Closed)),
+            Ok(()) => self.revisit(guard, token),
+            Err(_) => self.work_on(guard, token, |_, _, _| Err(super::Closed)),
         }
     }
 
@@ -143,20 +143,20 @@ impl IoThread {
         // Entries of closed connections in these lists would keep the thread awake.
         self.worker.input.unread.clear();
         self.worker.outbox.forget_all(server.data.commits());
-        self.waits = Waits::default();
+        self.waits = WaitingClients::default();
         self.worker.shrink(false);
     }
 
     /// Handles the mail of a parked thread. Senders may not have known that it is parked.
     #[cold]
-    pub(super) fn read_mail_while_parked(&mut self, turn: &Turn<'_>, mail: &mut Vec<Mail>) {
+    pub(super) fn read_mail_while_parked(&mut self, guard: &BatchGuard<'_>, mail: &mut Vec<Mail>) {
         self.mailbox.take(mail);
         for message in mail.drain(..) {
             match message {
                 Mail::Connection(_) | Mail::KeyReady { .. } | Mail::Redirected { .. } => {
-                    turn.server.mailboxes.post(0, message)
+                    guard.server.mailboxes.post(0, message)
                 }
-                Mail::Broadcast => turn.server.data.tracking().broadcast(&turn.server.mailboxes, self.index),
+                Mail::Broadcast => guard.server.data.tracking().broadcast(&guard.server.mailboxes, self.index),
                 Mail::ReleaseMemory(_purge) => os::memory::release_free_pages(),
                 // All other messages concern connections, and a parked thread has none.
                 _ => {}

@@ -11,7 +11,7 @@ use threads::Locked;
 const SLOW_BATCH_MS: i64 = 20;
 
 /// One batch of commands on an IO thread. Holds the thread's gate lock, which prevents exclusive access.
-pub(super) struct Turn<'s> {
+pub(super) struct BatchGuard<'s> {
     pub server: &'s Arc<Server>,
     /// The index of the IO thread.
     pub index: usize,
@@ -20,31 +20,31 @@ pub(super) struct Turn<'s> {
     pub batch: Batch,
 }
 
-impl<'s> Turn<'s> {
-    pub(super) fn begin(server: &'s Arc<Server>, index: usize) -> Turn<'s> {
-        Turn::begin_in(server, index, server.gate.enter(index))
+impl<'s> BatchGuard<'s> {
+    pub(super) fn begin(server: &'s Arc<Server>, index: usize) -> BatchGuard<'s> {
+        BatchGuard::begin_in(server, index, server.gate.enter(index))
     }
 
-    /// Like [`Turn::begin`], but returns `None` if a slow script on another thread holds the gate.
-    pub(super) fn begin_unless_busy(server: &'s Arc<Server>, index: usize) -> Option<Turn<'s>> {
+    /// Like [`BatchGuard::begin`], but returns `None` if a slow script on another thread holds the gate.
+    pub(super) fn begin_unless_busy(server: &'s Arc<Server>, index: usize) -> Option<BatchGuard<'s>> {
         loop {
             match server.gate.try_enter(index) {
-                Some(cell) => return Some(Turn::begin_in(server, index, cell)),
+                Some(cell) => return Some(BatchGuard::begin_in(server, index, cell)),
                 None if server.data.busy().is_any() => return None,
                 None => {}
             }
         }
     }
 
-    fn begin_in(server: &'s Arc<Server>, index: usize, cell: Locked<'s, IoState>) -> Turn<'s> {
+    fn begin_in(server: &'s Arc<Server>, index: usize, cell: Locked<'s, IoState>) -> BatchGuard<'s> {
         let batch = Batch::begin(server);
         server.data.set_batch_clock(index, batch.now_ms);
-        Turn { server, index, cell: Some(cell), batch }
+        BatchGuard { server, index, cell: Some(cell), batch }
     }
 
     /// Begins a batch during a slow script, without locking the gate.
-    pub(super) fn beside_script(server: &'s Arc<Server>, index: usize) -> Turn<'s> {
-        Turn { server, index, cell: None, batch: Batch::begin_busy(server) }
+    pub(super) fn beside_script(server: &'s Arc<Server>, index: usize) -> BatchGuard<'s> {
+        BatchGuard { server, index, cell: None, batch: Batch::begin_busy(server) }
     }
 
     #[inline]
@@ -59,11 +59,11 @@ impl<'s> Turn<'s> {
     ) -> Option<R> {
         drop(self.cell.take()?);
         let result = self.run_exclusively(f);
-        *self = Turn::begin(self.server, self.index);
+        *self = BatchGuard::begin(self.server, self.index);
         result
     }
 
-    /// Like [`Turn::with_exclusive`], for use while serving a connection. If another thread's slow script takes the
+    /// Like [`BatchGuard::with_exclusive`], for use while serving a connection. If another thread's slow script takes the
     /// gate in the meantime, the new batch runs without the lock, because the script's thread cannot reach this
     /// connection to serve it.
     pub(super) fn with_exclusive_for_client<R>(
@@ -73,7 +73,7 @@ impl<'s> Turn<'s> {
         drop(self.cell.take()?);
         let (server, index) = (self.server, self.index);
         let result = self.run_exclusively(f);
-        *self = Turn::begin_unless_busy(server, index).unwrap_or_else(|| Turn::beside_script(server, index));
+        *self = BatchGuard::begin_unless_busy(server, index).unwrap_or_else(|| BatchGuard::beside_script(server, index));
         result
     }
 
@@ -91,7 +91,7 @@ impl<'s> Turn<'s> {
         let is_any_slow = server.stalls.has_long_batch(SLOW_BATCH_MS, Some(self.index));
         let exclusive = if is_any_slow { None } else { server.gate.try_enter_exclusive() };
         let has_run = exclusive.map(|mut exclusive| f(&mut exclusive)).is_some();
-        *self = Turn::begin(server, self.index);
+        *self = BatchGuard::begin(server, self.index);
         has_run
     }
 

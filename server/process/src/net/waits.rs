@@ -24,7 +24,7 @@ const TICK_MS: u64 = 100;
 
 /// The waiting clients of one thread, by the event that ends their wait.
 #[derive(Default)]
-pub(super) struct Waits {
+pub(super) struct WaitingClients {
     /// Tokens of connections that wait for the end of a pause, in the order of arrival. They are not checked until then.
     paused: VecDeque<usize>,
     /// Tokens of the other connections whose wait is [polled](Wait::is_polled), in the order of arrival.
@@ -34,7 +34,7 @@ pub(super) struct Waits {
     pub delayed: DelayedClients,
 }
 
-impl Waits {
+impl WaitingClients {
     #[inline]
     pub(super) fn is_empty(&self) -> bool {
         self.paused.is_empty()

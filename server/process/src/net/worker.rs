@@ -1,14 +1,14 @@
 //! Serves one connection at a time: reads its input, parses and runs its commands, and sends the replies.
 
 use super::admission::TOO_MANY_CLIENTS;
-use super::busy_server::ClientServer;
+use super::busy_server::BusyResponder;
 use super::input::{self, Input, Parser};
 use super::limits::{close_for_query, is_abandoned, is_query_too_large};
 use super::memory::ClientEviction;
-use super::meter::Meter;
+use super::meter::UsageMeter;
 use super::outbox::{Outbox, Phase};
 use super::pipeline::PipelineLimit;
-use super::turn::Turn;
+use super::guard::BatchGuard;
 use super::{Closed, replication};
 use command_table::Flags;
 use commands::{Batch, ServerConditions, Executor, Invocation, Outcome, CommandSizes, SpecialAccess};
@@ -29,14 +29,14 @@ pub(super) struct Worker {
     pub executor: Executor,
     pub input: Input,
     pub outbox: Outbox,
-    pub meter: Meter,
+    pub meter: UsageMeter,
     pub memory: ClientEviction,
     /// The clients whose next command must run on the first thread.
     pub leaving: Vec<u64>,
 }
 
 /// A command in a connection's input.
-struct Incoming<'a> {
+struct IncomingCommand<'a> {
     invocation: Invocation<'a>,
     /// The raw request, excluding large arguments.
     raw: &'a [u8],
@@ -44,10 +44,10 @@ struct Incoming<'a> {
     len: usize,
 }
 
-impl<'a> Incoming<'a> {
+impl<'a> IncomingCommand<'a> {
     #[inline]
-    fn new(argv: Argv<'a>, raw: &'a [u8]) -> Incoming<'a> {
-        Incoming { invocation: argv.into(), raw, len: raw.len() }
+    fn new(argv: Argv<'a>, raw: &'a [u8]) -> IncomingCommand<'a> {
+        IncomingCommand { invocation: argv.into(), raw, len: raw.len() }
     }
 }
 
@@ -57,7 +57,7 @@ impl Worker {
         Worker {
             input: Input::default(),
             outbox: Outbox::new(executor.stats.clone()),
-            meter: Meter::new(executor.stats.clone()),
+            meter: UsageMeter::new(executor.stats.clone()),
             memory: ClientEviction::default(),
             leaving: Vec::new(),
             executor,
@@ -76,42 +76,42 @@ impl Worker {
 
     /// Sends as much of a connection's output as is currently allowed.
     #[inline]
-    pub(super) fn flush(&mut self, turn: &Turn<'_>, conn: &mut Conn) -> Result<(), Closed> {
-        self.outbox.flush(turn, &mut self.meter, conn)
+    pub(super) fn flush(&mut self, guard: &BatchGuard<'_>, conn: &mut Conn) -> Result<(), Closed> {
+        self.outbox.flush(guard, &mut self.meter, conn)
     }
 
     /// Sends the new replies, or holds them if they must wait.
     #[inline]
-    pub(super) fn send_replies(&mut self, turn: &Turn<'_>, conn: &mut Conn) -> Result<(), Closed> {
-        self.outbox.send_replies(turn, &mut self.meter, conn)
+    pub(super) fn send_replies(&mut self, guard: &BatchGuard<'_>, conn: &mut Conn) -> Result<(), Closed> {
+        self.outbox.send_replies(guard, &mut self.meter, conn)
     }
 
     /// Continues an interrupted pipeline, or reads once from the client's socket and runs the commands that are complete.
-    pub(super) fn read_and_run(&mut self, turn: &mut Turn<'_>, conn: &mut Conn) -> Result<(), Closed> {
+    pub(super) fn read_and_run(&mut self, guard: &mut BatchGuard<'_>, conn: &mut Conn) -> Result<(), Closed> {
         if input::is_suspended(conn) {
-            return if is_abandoned(conn, turn.batch.real_ms) { Err(Closed) } else { Ok(()) };
+            return if is_abandoned(conn, guard.batch.real_ms) { Err(Closed) } else { Ok(()) };
         }
-        if turn.holds_for_receipt(conn) {
+        if guard.holds_for_receipt(conn) {
             // More writes would cause more invalidations, and could delay the held replies indefinitely.
             conn.interrupt();
             return Ok(());
         }
         if conn.end_interruption() {
             self.input.unread.insert(conn.token());
-            conn.note_use(turn.batch.real_ms);
-            return self.run_kept_input(turn, conn);
+            conn.note_use(guard.batch.real_ms);
+            return self.run_kept_input(guard, conn);
         }
         if self.outbox.replies.bytes.capacity() == 0 {
             // Allocate up front, because growing the buffer later could trigger evictions.
             self.outbox.replies.bytes.reserve(REPLIES_BYTES);
         }
-        let len = self.input.receive(conn, &self.executor.stats, turn)?;
+        let len = self.input.receive(conn, &self.executor.stats, guard)?;
         if len == 0 {
-            return if conn.input().is_empty() { Ok(()) } else { self.run_kept_input(turn, conn) };
+            return if conn.input().is_empty() { Ok(()) } else { self.run_kept_input(guard, conn) };
         }
         // Nothing is left from the last read, so the data is parsed without a copy.
         let buffer = mem::take(&mut self.input.buffer);
-        let used = self.run_input(turn, conn, &buffer[..len]);
+        let used = self.run_input(guard, conn, &buffer[..len]);
         if let Ok(used) = used
             && used < len
         {
@@ -119,45 +119,45 @@ impl Worker {
         }
         self.input.buffer = buffer;
         used?;
-        self.end_input(turn, conn)
+        self.end_input(guard, conn)
     }
 
     /// Runs the commands in the connection's query buffer, and sends the replies.
-    pub(super) fn run_kept_input(&mut self, turn: &mut Turn<'_>, conn: &mut Conn) -> Result<(), Closed> {
-        conn.consume(|conn, input| self.run_input(turn, conn, input))?;
-        self.end_input(turn, conn)
+    pub(super) fn run_kept_input(&mut self, guard: &mut BatchGuard<'_>, conn: &mut Conn) -> Result<(), Closed> {
+        conn.consume(|conn, input| self.run_input(guard, conn, input))?;
+        self.end_input(guard, conn)
     }
 
     /// Checks the remaining input against the query buffer limit, and sends the replies.
     #[inline]
-    fn end_input(&mut self, turn: &Turn<'_>, conn: &mut Conn) -> Result<(), Closed> {
+    fn end_input(&mut self, guard: &BatchGuard<'_>, conn: &mut Conn) -> Result<(), Closed> {
         if conn.is_closing() {
             return Err(Closed);
         }
         if conn.is_master() {
-            turn.server.replication.received(conn);
-        } else if is_query_too_large(conn, turn.batch.settings.query_buffer_limit_bytes) {
-            return Err(close_for_query(&turn.batch, &self.executor.stats, conn));
+            guard.server.replication.received(conn);
+        } else if is_query_too_large(conn, guard.batch.settings.query_buffer_limit_bytes) {
+            return Err(close_for_query(&guard.batch, &self.executor.stats, conn));
         }
-        self.send_replies(turn, conn)
+        self.send_replies(guard, conn)
     }
 
     /// Runs the commands in `data`. Returns the number of bytes consumed.
-    fn run_input(&mut self, turn: &mut Turn<'_>, conn: &mut Conn, data: &[u8]) -> Result<usize, Closed> {
-        turn.server.replication.check_link(conn);
+    fn run_input(&mut self, guard: &mut BatchGuard<'_>, conn: &mut Conn, data: &[u8]) -> Result<usize, Closed> {
+        guard.server.replication.check_link(conn);
         if conn.session().is(SessionFlags::MASTER) && !conn.is_waiting() && !conn.is_closing() {
-            if turn.server.data.busy().is_any() {
+            if guard.server.data.busy().is_any() {
                 conn.start_waiting(Wait::Unpaused);
             } else {
-                turn.server.replication.begin_applying();
+                guard.server.replication.begin_applying();
             }
         }
         let mut parser = self.input.begin_parsing(conn);
-        self.executor.read_clock(&mut turn.batch);
-        let used = self.run_commands(turn, conn, &mut parser, data);
+        self.executor.read_clock(&mut guard.batch);
+        let used = self.run_commands(guard, conn, &mut parser, data);
         if clock::has_waited() {
             // The client's idle time begins after its commands.
-            self.executor.read_clock(&mut turn.batch);
+            self.executor.read_clock(&mut guard.batch);
         }
         self.input.end_parsing(conn, parser);
         used
@@ -166,7 +166,7 @@ impl Worker {
     #[inline(always)]
     fn run_commands(
         &mut self,
-        turn: &mut Turn<'_>,
+        guard: &mut BatchGuard<'_>,
         conn: &mut Conn,
         Parser { progress, ahead }: &mut Parser,
         data: &[u8],
@@ -175,12 +175,12 @@ impl Worker {
         let mut limit = PipelineLimit::new(conn, data.len());
         // The master has already accepted its commands, so this node's limit does not apply.
         let bulk_max =
-            if conn.is_master() { MASTER_BULK_MAX } else { turn.batch.settings.proto_max_bulk_len };
-        while self.may_run(turn, conn, &data[at..]) {
+            if conn.is_master() { MASTER_BULK_MAX } else { guard.batch.settings.proto_max_bulk_len };
+        while self.may_run(guard, conn, &data[at..]) {
             let buf = &data[at..];
             if let Some(reply_bytes) = self.outbox.overflow() {
                 limit.count_replies(reply_bytes);
-                if !self.send_between_commands(turn, conn)? {
+                if !self.send_between_commands(guard, conn)? {
                     self.interrupt(conn);
                     break;
                 }
@@ -197,18 +197,18 @@ impl Worker {
                 None if buf[0] == b'*' && progress.is_fresh() && !limits(conn.session()).unauthenticated => {
                     // In EVAL and FCALL, the first key follows the script and `numkeys`.
                     let key_index = if runs_scripts(conn.session()) { 3 } else { 1 };
-                    let db = turn.server.data.keyspace().db(conn.session().db());
+                    let db = guard.server.data.keyspace().db(conn.session().db());
                     ahead.fill(buf, &limits(conn.session()), db, key_index);
                     ahead.pop()
                 }
                 parsed => parsed,
             };
             let consumed = if let Some(parsed) = parsed {
-                let mut command = Incoming::new(parsed.argv(buf), &buf[..parsed.consumed]);
+                let mut command = IncomingCommand::new(parsed.argv(buf), &buf[..parsed.consumed]);
                 command.invocation.slot = parsed.slot;
-                self.run_command(turn, conn, &command).then_some(parsed.consumed)
+                self.run_command(guard, conn, &command).then_some(parsed.consumed)
             } else {
-                self.parse_and_run(turn, conn, progress, buf, &limits(conn.session()))
+                self.parse_and_run(guard, conn, progress, buf, &limits(conn.session()))
             };
             let Some(consumed) = consumed else { break };
             at += consumed;
@@ -218,29 +218,29 @@ impl Worker {
 
     /// Whether a client may run the command at the beginning of `input` now.
     #[inline(always)]
-    fn may_run(&mut self, turn: &Turn<'_>, conn: &mut Conn, input: &[u8]) -> bool {
+    fn may_run(&mut self, guard: &BatchGuard<'_>, conn: &mut Conn, input: &[u8]) -> bool {
         const CHECKED: SessionFlags = SessionFlags::CLOSE_AFTER_REPLY.union(SessionFlags::LIMITED);
         if conn.is_waiting() || conn.is_closing() {
             return false;
         }
         !conn.session().is_any(CHECKED)
             || !conn.session().is(SessionFlags::CLOSE_AFTER_REPLY)
-                && (!turn.limits_user_of(conn) || self.meter.may_run(conn, input))
+                && (!guard.limits_user_of(conn) || self.meter.may_run(conn, input))
     }
 
     /// Sends the accumulated replies in the middle of a pipeline. Returns false if the client has hit a memory or rate
     /// limit, or must wait for invalidation messages.
-    fn send_between_commands(&mut self, turn: &Turn<'_>, conn: &mut Conn) -> Result<bool, Closed> {
+    fn send_between_commands(&mut self, guard: &BatchGuard<'_>, conn: &mut Conn) -> Result<bool, Closed> {
         // Mark the pipeline as interrupted, so that its remaining commands run even if the write fails.
         conn.interrupt();
-        let result = self.send_replies(turn, conn);
+        let result = self.send_replies(guard, conn);
         conn.end_interruption();
         clock::note_wait();
         result?;
-        if turn.limits_user_of(conn) {
+        if guard.limits_user_of(conn) {
             self.meter.report_usage();
         }
-        Ok(!self.memory.is_reached(turn, conn) && !conn.is_waiting() && !turn.holds_for_receipt(conn))
+        Ok(!self.memory.is_reached(guard, conn) && !conn.is_waiting() && !guard.holds_for_receipt(conn))
     }
 
     /// Defers the rest of a connection's input to the next batch.
@@ -255,7 +255,7 @@ impl Worker {
     #[inline(never)]
     fn parse_and_run(
         &mut self,
-        turn: &mut Turn<'_>,
+        guard: &mut BatchGuard<'_>,
         conn: &mut Conn,
         progress: &mut Progress,
         buf: &[u8],
@@ -266,26 +266,26 @@ impl Worker {
             Ok(Step::NeedMore) => return None,
             Ok(Step::Command { consumed }) if conn.has_large_arguments() => {
                 // Keep the parser state for a retry, because large arguments cannot be parsed twice.
-                if !self.run_large_command(turn, conn, progress, &buf[..consumed]) {
+                if !self.run_large_command(guard, conn, progress, &buf[..consumed]) {
                     return None;
                 }
                 Some(consumed)
             }
             Ok(Step::Command { consumed }) => {
-                let command = Incoming::new(Argv::new(buf, &progress.ranges), &buf[..consumed]);
-                self.run_command(turn, conn, &command).then_some(consumed)
+                let command = IncomingCommand::new(Argv::new(buf, &progress.ranges), &buf[..consumed]);
+                self.run_command(guard, conn, &command).then_some(consumed)
             }
             Ok(Step::Inline { consumed, args }) => {
-                let command = Incoming::new(args.as_argv(), &buf[..consumed]);
-                self.run_command(turn, conn, &command).then_some(consumed)
+                let command = IncomingCommand::new(args.as_argv(), &buf[..consumed]);
+                self.run_command(guard, conn, &command).then_some(consumed)
             }
             Ok(Step::Nothing { consumed }) => {
-                turn.server.replication.handle_empty_line(conn, &buf[..consumed], out);
+                guard.server.replication.handle_empty_line(conn, &buf[..consumed], out);
                 Some(consumed)
             }
             Err(error) => {
                 self.executor.refuse_bytes(conn.session_mut(), &error, out);
-                turn.server.replication.check_protocol_error(conn, &error);
+                guard.server.replication.check_protocol_error(conn, &error);
                 Some(buf.len())
             }
         };
@@ -297,17 +297,17 @@ impl Worker {
     #[cold]
     fn run_large_command(
         &mut self,
-        turn: &mut Turn<'_>,
+        guard: &mut BatchGuard<'_>,
         conn: &mut Conn,
         progress: &mut Progress,
         raw: &[u8],
     ) -> bool {
         conn.consume_large(|conn, large| {
             large.mark(&mut progress.ranges);
-            let mut command = Incoming::new(Argv::new(raw, &progress.ranges).with_large(large), raw);
+            let mut command = IncomingCommand::new(Argv::new(raw, &progress.ranges).with_large(large), raw);
             command.invocation.large = Some(large);
             command.len += large.total_bytes();
-            let has_run = self.run_command(turn, conn, &command);
+            let has_run = self.run_command(guard, conn, &command);
             clock::note_wait();
             has_run
         })
@@ -315,13 +315,13 @@ impl Worker {
 
     /// Runs one command. Returns false if it must run again later, so its bytes must stay in the input.
     #[inline(always)]
-    fn run_command(&mut self, turn: &mut Turn<'_>, conn: &mut Conn, command: &Incoming<'_>) -> bool {
+    fn run_command(&mut self, guard: &mut BatchGuard<'_>, conn: &mut Conn, command: &IncomingCommand<'_>) -> bool {
         let outcome = match runs_scripts(conn.session()) {
             true => Outcome::NeedsBusyServer,
-            false => self.execute(&mut turn.batch, conn, command, SpecialAccess::default()),
+            false => self.execute(&mut guard.batch, conn, command, SpecialAccess::default()),
         };
         // Most commands end here.
-        matches!(outcome, Outcome::Done) || self.continue_command(turn, conn, command, outcome)
+        matches!(outcome, Outcome::Done) || self.continue_command(guard, conn, command, outcome)
     }
 
     /// Retries a command with the access that it needs, or makes its client wait. The result is the same as for
@@ -329,24 +329,24 @@ impl Worker {
     #[inline(never)]
     fn continue_command(
         &mut self,
-        turn: &mut Turn<'_>,
+        guard: &mut BatchGuard<'_>,
         conn: &mut Conn,
-        command: &Incoming<'_>,
+        command: &IncomingCommand<'_>,
         mut outcome: Outcome,
     ) -> bool {
         if matches!(outcome, Outcome::NeedsBusyServer) {
-            let mut busy_server = ClientServer::new(turn.server, turn.index, turn.cell.as_deref_mut());
+            let mut busy_server = BusyResponder::new(guard.server, guard.index, guard.cell.as_deref_mut());
             let access = SpecialAccess { exclusive: None, busy_server: Some(&mut busy_server) };
-            outcome = self.execute(&mut turn.batch, conn, command, access);
+            outcome = self.execute(&mut guard.batch, conn, command, access);
         }
         if matches!(outcome, Outcome::NeedsExclusive) {
-            outcome = self.execute_exclusively(turn, conn, command);
+            outcome = self.execute_exclusively(guard, conn, command);
         }
         match outcome {
             Outcome::Postponed => conn.start_waiting(Wait::Unpaused),
             Outcome::Stalled => conn.start_waiting(Wait::Stalled),
             Outcome::SlotHeld => {
-                conn.start_waiting(Wait::SlotHeld { changes: turn.server.data.holds().slot_changes() })
+                conn.start_waiting(Wait::SlotHeld { changes: guard.server.data.holds().slot_changes() })
             }
             Outcome::Compression => conn.start_waiting(Wait::Compression),
             Outcome::Backlog => conn.start_waiting(Wait::Backlog),
@@ -376,23 +376,23 @@ impl Worker {
     #[inline(never)]
     fn execute_exclusively(
         &mut self,
-        turn: &mut Turn<'_>,
+        guard: &mut BatchGuard<'_>,
         conn: &mut Conn,
-        command: &Incoming<'_>,
+        command: &IncomingCommand<'_>,
     ) -> Outcome {
-        let (server, index) = (turn.server, turn.index);
+        let (server, index) = (guard.server, guard.index);
         let began = clock::monotonic();
-        let outcome = turn.with_exclusive_for_client(|exclusive, batch| {
+        let outcome = guard.with_exclusive_for_client(|exclusive, batch| {
             // Another thread may have changed the master before this one got exclusive access.
             server.replication.check_link(conn);
             if conn.is_closing() {
                 return Outcome::Done;
             }
-            let mut busy_server = ClientServer::new(server, index, None);
+            let mut busy_server = BusyResponder::new(server, index, None);
             let access = SpecialAccess { exclusive: Some(exclusive), busy_server: Some(&mut busy_server) };
             self.execute(batch, conn, command, access)
         });
-        if turn.cell.is_none() {
+        if guard.cell.is_none() {
             self.outbox.phase = Phase::BesideScript;
         }
         self.executor.stats.exclusive_needs.add(1);
@@ -412,7 +412,7 @@ impl Worker {
         &mut self,
         batch: &mut Batch,
         conn: &mut Conn,
-        command: &Incoming<'_>,
+        command: &IncomingCommand<'_>,
         access: SpecialAccess<'_, '_>,
     ) -> Outcome {
         const SPECIAL: SessionFlags =
@@ -436,7 +436,7 @@ impl Worker {
 
     /// Does the part of a command that needs the connection. Its reply begins at `start`.
     #[cold]
-    fn finish(&mut self, batch: &Batch, conn: &mut Conn, command: &Incoming<'_>, start: usize) {
+    fn finish(&mut self, batch: &Batch, conn: &mut Conn, command: &IncomingCommand<'_>, start: usize) {
         let server = &self.executor.server;
         let out = &mut self.outbox.replies.bytes;
         if conn.session().is(SessionFlags::RESERVED) && !conn.session_mut().claim_reserved() {

@@ -11,10 +11,10 @@
 mod aof;
 mod headroom;
 mod resources;
-mod thinning;
+mod key_discarder;
 
-use super::cli::{self, Asked, Start};
-use super::config_file::{ConfigError, Purpose};
+use super::cli::{self, CliAction, Start};
+use super::config_file::{ConfigError, ConfigPurpose};
 use super::{load, prepare};
 use command_table::Mode;
 use config::Settings;
@@ -28,7 +28,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use store::Files;
-use thinning::Thinning;
+use key_discarder::KeyDiscarder;
 
 pub use aof::check_aof;
 
@@ -88,8 +88,8 @@ impl Failure {
 pub fn check_config(args: &[String], mode: Mode, describe: fn(&ConfigError) -> String) -> i32 {
     let loads = args.iter().any(|arg| arg == LOAD_OPTION);
     let args = Vec::from_iter(args.iter().filter(|arg| *arg != LOAD_OPTION).cloned());
-    let result = match cli::parse_for(Purpose::Check, &args, mode) {
-        Ok(Asked::Serve(start)) if start.configured => rehearse(*start, loads),
+    let result = match cli::parse_for(ConfigPurpose::Check, &args, mode) {
+        Ok(CliAction::Serve(start)) if start.configured => dry_run(*start, loads),
         Ok(_) => {
             complain!("Usage: balas check-config [{LOAD_OPTION}] FILE [--DIRECTIVE VALUE]...");
             return EXIT_INCOMPLETE;
@@ -103,7 +103,7 @@ pub fn check_config(args: &[String], mode: Mode, describe: fn(&ConfigError) -> S
     code
 }
 
-fn rehearse(start: Start, loads: bool) -> Result<(), Failure> {
+fn dry_run(start: Start, loads: bool) -> Result<(), Failure> {
     let server = prepare(start)?.into_server()?;
     let settings = server.settings();
     resources::check(&settings, server.sentinel.is_some())?;
@@ -130,7 +130,7 @@ fn rehearse(start: Start, loads: bool) -> Result<(), Failure> {
     }
     let view = if settings.appendonly { view_of_aof(&settings)? } else { View::of(Disk::new(".")) };
     let is_restore = has_marker || marked.is_some();
-    let Loaded { files, freed_keys, freed_bytes } = load_data(&server, view, is_restore, give_up)?;
+    let LoadSummary { files, freed_keys, freed_bytes } = load_data(&server, view, is_restore, give_up)?;
     if is_restore && freed_keys == 0 {
         load::require_restored_data(&server)?;
     }
@@ -170,8 +170,8 @@ fn view_of_aof(settings: &Settings) -> Result<View, LoadError> {
     }
 }
 
-/// The result of a load. The dataset lacks the keys that [`Thinning`] has freed.
-struct Loaded {
+/// The result of a load. The dataset lacks the keys that [`KeyDiscarder`] has freed.
+struct LoadSummary {
     files: Files,
     freed_keys: u64,
     freed_bytes: u64,
@@ -182,26 +182,26 @@ fn load_data(
     server: &Arc<Server>,
     view: View,
     is_marked: bool,
-    give_up: fn(headroom::Room) -> !,
-) -> Result<Loaded, Failure> {
+    give_up: fn(headroom::Headroom) -> !,
+) -> Result<LoadSummary, Failure> {
     let settings = server.settings();
     let aof = settings.appendonly.then(|| (view.clone(), aof_names(&settings)));
-    let thinning = Arc::new(Thinning::new(aof, server.disk.read_options()));
-    let (for_loader, for_watch) = (thinning.clone(), thinning.clone());
+    let key_discarder = Arc::new(KeyDiscarder::new(aof, server.disk.read_options()));
+    let (for_loader, for_watch) = (key_discarder.clone(), key_discarder.clone());
     server.disk.key_filter.get_or_init(|| Box::new(move |entry| for_loader.filter(entry)));
-    let _watch = headroom::Watch::start(move || for_watch.switch_on(), give_up)?;
+    let _watch = headroom::MemoryWatchdog::start(move || for_watch.switch_on(), give_up)?;
     load::take_role(server, &settings);
     let sole = server.data.loading().begin_alone(server.gate.enter_exclusive().proof());
     let files = load::load_files(server, &sole, view, is_marked)?;
-    let (freed_keys, freed_bytes) = thinning.freed();
+    let (freed_keys, freed_bytes) = key_discarder.freed();
     let needed_bytes = memory::used_bytes() + freed_bytes;
     if needed_bytes > headroom::usable_bytes() {
         return Err(Failure::TooLarge(needed_bytes));
     }
-    Ok(Loaded { files, freed_keys, freed_bytes })
+    Ok(LoadSummary { files, freed_keys, freed_bytes })
 }
 
-fn give_up(shortage: headroom::Room) -> ! {
+fn give_up(shortage: headroom::Headroom) -> ! {
     complain!(
         "The check is incomplete. It has stopped after using {}, because {shortage}. No file was changed.\n\
              After a BGREWRITEAOF, it needs less. Or run it on a copy of the files, on another machine.",

@@ -1,6 +1,6 @@
 //! The command line: a configuration file, `-` for standard input, and directives.
 
-use crate::process::config_file::{ConfigError, Loaded, Purpose, secret_args};
+use crate::process::config_file::{ConfigError, ParsedConfig, ConfigPurpose, secret_args};
 use command_table::Mode;
 use config::text_of;
 use os::identity;
@@ -8,7 +8,7 @@ use std::io::Read;
 use std::path::PathBuf;
 
 /// What the command line requests.
-pub enum Asked {
+pub enum CliAction {
     Version,
     Help,
     /// `--test-memory`. `None` if the size is missing or invalid.
@@ -22,8 +22,8 @@ pub enum Asked {
 /// How to start the server.
 #[derive(Default)]
 pub struct Start {
-    pub purpose: Purpose,
-    pub loaded: Loaded,
+    pub purpose: ConfigPurpose,
+    pub loaded: ParsedConfig,
     /// The `sentinel` lines. `None` unless the process runs as a Sentinel.
     pub sentinel: Option<sentinel::Conf>,
     pub file: Option<PathBuf>,
@@ -35,24 +35,24 @@ pub struct Start {
 
 /// Parses the arguments after the program's name. Later sources override earlier ones. The order is: the
 /// file, standard input, directives.
-pub fn parse(args: &[String], mode: Mode) -> Result<Asked, ConfigError> {
-    parse_for(Purpose::Start, args, mode)
+pub fn parse(args: &[String], mode: Mode) -> Result<CliAction, ConfigError> {
+    parse_for(ConfigPurpose::Start, args, mode)
 }
 
-pub(super) fn parse_for(purpose: Purpose, args: &[String], mode: Mode) -> Result<Asked, ConfigError> {
+pub(super) fn parse_for(purpose: ConfigPurpose, args: &[String], mode: Mode) -> Result<CliAction, ConfigError> {
     match args.first().map(String::as_str) {
-        Some("-v" | "--version") => return Ok(Asked::Version),
-        Some("-h" | "--help") => return Ok(Asked::Help),
+        Some("-v" | "--version") => return Ok(CliAction::Version),
+        Some("-h" | "--help") => return Ok(CliAction::Help),
         Some("--test-memory") => {
             let megabytes = args.get(1).filter(|_| args.len() == 2).and_then(|count| count.parse().ok());
-            return Ok(Asked::TestMemory { megabytes });
+            return Ok(CliAction::TestMemory { megabytes });
         }
-        Some("--check-system") => return Ok(Asked::CheckSystem),
+        Some("--check-system") => return Ok(CliAction::CheckSystem),
         _ => {}
     }
     let mut start = Start {
         purpose,
-        loaded: Loaded::new(mode),
+        loaded: ParsedConfig::new(mode),
         configured: !args.is_empty(),
         secret_args: secret_args(args),
         ..Start::default()
@@ -83,7 +83,7 @@ pub(super) fn parse_for(purpose: Purpose, args: &[String], mode: Mode) -> Result
     start.loaded.warn_of_ignored();
     start.loaded.settle(purpose)?;
     start.sentinel = start.loaded.sentinel_conf()?;
-    Ok(Asked::Serve(Box::new(start)))
+    Ok(CliAction::Serve(Box::new(start)))
 }
 
 fn standard_input() -> String {

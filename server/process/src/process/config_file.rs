@@ -18,7 +18,7 @@ const COMMAND_LINE: &str = "(command line)";
 
 /// What a configuration is read for.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub enum Purpose {
+pub enum ConfigPurpose {
     #[default]
     Start,
     /// No file may be created.
@@ -27,7 +27,7 @@ pub enum Purpose {
 
 /// The configuration merged from all sources: parameter values, and directives that are not in the parameter table.
 #[derive(Default)]
-pub struct Loaded {
+pub struct ParsedConfig {
     mode: Mode,
     pub values: Values,
     /// `rename-command old new`; an empty new name removes the command.
@@ -125,9 +125,9 @@ const PROTECTED_MODE_VARIABLE: &str = "BALAS_PROTECTED_MODE";
 /// Setting this environment variable to `auto` makes that the default for `io-threads`. The container image does so.
 const IO_THREADS_VARIABLE: &str = "BALAS_IO_THREADS";
 
-impl Loaded {
-    pub fn new(mode: Mode) -> Loaded {
-        let mut loaded = Loaded { mode, ..Loaded::default() };
+impl ParsedConfig {
+    pub fn new(mode: Mode) -> ParsedConfig {
+        let mut loaded = ParsedConfig { mode, ..ParsedConfig::default() };
         if mode == Mode::Sentinel {
             loaded.values.preset("port", SENTINEL_PORT);
         }
@@ -333,7 +333,7 @@ impl Loaded {
     }
 
     /// Applies `rename-command`, and validates constraints that span several directives. Must be called only once.
-    pub fn settle(&self, purpose: Purpose) -> Result<(), ConfigError> {
+    pub fn settle(&self, purpose: ConfigPurpose) -> Result<(), ConfigError> {
         let fault = |reason| Err(ConfigError { place: Location::Whole, reason });
         if let Some(place) = self.module_directive.clone().filter(|_| !self.loads_module) {
             return Err(ConfigError { place, reason: BAD.into() });
@@ -360,7 +360,7 @@ impl Loaded {
     }
 }
 
-impl Reader for Loaded {
+impl Reader for ParsedConfig {
     fn dir(&self) -> &str {
         self.values.text("dir")
     }
@@ -388,23 +388,23 @@ pub(super) fn is_of_module(name: &str) -> bool {
 }
 
 /// Opens the log file as the server will, without changing it.
-fn open_log(settings: &Settings, purpose: Purpose) -> std::io::Result<()> {
+fn open_log(settings: &Settings, purpose: ConfigPurpose) -> std::io::Result<()> {
     let name = &settings.logfile;
     if name.is_empty() {
         return Ok(());
     }
     let path = settings.dir.join(path_of(name));
     match purpose {
-        Purpose::Start => std::fs::OpenOptions::new().create(true).append(true).open(path).map(|_| ()),
-        Purpose::Check => os::check_writable(&path),
+        ConfigPurpose::Start => std::fs::OpenOptions::new().create(true).append(true).open(path).map(|_| ()),
+        ConfigPurpose::Check => os::check_writable(&path),
     }
 }
 
 /// Like [`open_log`], for the audit log.
-fn open_audit_log(settings: &Settings, purpose: Purpose) -> std::io::Result<()> {
+fn open_audit_log(settings: &Settings, purpose: ConfigPurpose) -> std::io::Result<()> {
     match settings.audit_log_file.as_str() {
         "" => Ok(()),
-        name if purpose == Purpose::Check => os::check_writable(&settings.dir.join(path_of(name))),
+        name if purpose == ConfigPurpose::Check => os::check_writable(&settings.dir.join(path_of(name))),
         name => session::check_audit_file(&settings.dir.join(path_of(name))),
     }
 }

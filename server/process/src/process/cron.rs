@@ -14,7 +14,7 @@ use store::{Cycles, Dataset};
 
 /// The time slice for each expire cycle while catching up between ticks. Replicas and tracking clients are notified
 /// after each slice.
-const TURN: Duration = Duration::from_millis(5);
+const EXPIRE_SLICE: Duration = Duration::from_millis(5);
 
 /// Runs until the process ends.
 pub fn run(server: &Arc<Server>, mut pool: IoPool) {
@@ -34,7 +34,7 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
             }
             let began = clock::monotonic();
             let _one_broadcast = server.data.tracking().begin_round(&server.mailboxes);
-            let is_behind = expire(&server.config, &server.data, &mut expiry, TURN.min(period / 4), &stats);
+            let is_behind = expire(&server.config, &server.data, &mut expiry, EXPIRE_SLICE.min(period / 4), &stats);
             server.replication.feed(server.data.log(), &server.settings(), clock::now_ms(), &stats);
             stats.cron_nanos.add(began.elapsed().as_nanos() as u64);
             is_behind
@@ -116,9 +116,9 @@ fn expire(
     if config.switches.expiry_paused.load(Ordering::Relaxed) {
         return false;
     }
-    let turn = data.expire(cycles, length);
-    stats.expired.add(turn.expired_keys);
-    turn.is_behind
+    let outcome = data.expire(cycles, length);
+    stats.expired.add(outcome.expired_keys);
+    outcome.is_behind
 }
 
 #[cfg(test)]

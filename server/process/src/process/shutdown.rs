@@ -29,7 +29,7 @@ const REDIRECT_TIME: Duration = Duration::from_millis(50);
 
 /// Waits until a shutdown succeeds, or returns the error of [`Shutdown::fail`](os::Shutdown::fail).
 pub fn run(server: &Server) -> io::Result<()> {
-    while !(Attempt { server, how: server.shutdown.wait()? }).run() {}
+    while !(ShutdownAttempt { server, how: server.shutdown.wait()? }).run() {}
     Ok(())
 }
 
@@ -40,12 +40,12 @@ fn wait_while(deadline_ms: i64, condition: impl Fn() -> bool) {
 }
 
 /// An attempt to shut down. It stops the parts of the server one after the other.
-struct Attempt<'s> {
+struct ShutdownAttempt<'s> {
     server: &'s Server,
     how: ShutdownOptions,
 }
 
-impl Attempt<'_> {
+impl ShutdownAttempt<'_> {
     /// Returns whether the process may end.
     fn run(mut self) -> bool {
         let server = self.server;

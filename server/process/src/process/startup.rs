@@ -3,7 +3,7 @@
 //! A [check](super::check) runs them too, so it reports the same errors and warnings as a real start.
 
 use super::cli::Start;
-use super::config_file::Purpose;
+use super::config_file::ConfigPurpose;
 use super::{daemon, failed, huge_pages};
 use config::{Config, PARAMS, Settings, Values, path_of, row_of, strerror, text_of};
 use node::Server;
@@ -29,14 +29,14 @@ pub fn prepare(start: Start) -> io::Result<Prepared> {
     let dir = enter_dir(start.loaded.values.text("dir"))?;
     identity::set(settings.identity, settings.extended_redis_compatibility);
     match start.purpose {
-        Purpose::Start => open_log(&settings, start.sentinel.is_some())?,
-        Purpose::Check => log::configure_for_check(&settings),
+        ConfigPurpose::Start => open_log(&settings, start.sentinel.is_some())?,
+        ConfigPurpose::Check => log::configure_for_check(&settings),
     }
     if start.sentinel.is_some() {
         check_sentinel_file(start.file.as_deref())?;
     }
     // A daemon's errors after this point do not affect the exit code.
-    if start.purpose == Purpose::Start {
+    if start.purpose == ConfigPurpose::Start {
         become_service(&settings)?;
         announce(start.configured);
         supervised::begin();
@@ -57,7 +57,7 @@ pub fn prepare(start: Start) -> io::Result<Prepared> {
     values.normalise();
     let mut config = Config::new(values, file);
     config.is_sentinel = sentinel.is_some();
-    config.is_check = purpose == Purpose::Check;
+    config.is_check = purpose == ConfigPurpose::Check;
     Ok(Prepared { config, sentinel, users: loaded.users })
 }
 

@@ -80,9 +80,9 @@ fn apply(server: &Server, request: Request, stats: &ThreadStats) -> Report {
 /// Deletes all expired keys. Returns whether any remain.
 fn expire(server: &Server, now_ms: i64, stats: &ThreadStats) -> bool {
     let _one_broadcast = server.data.tracking().begin_round(&server.mailboxes);
-    let turn = server.data.expire_all(now_ms);
-    stats.expired.add(turn.expired_keys);
-    turn.is_behind
+    let outcome = server.data.expire_all(now_ms);
+    stats.expired.add(outcome.expired_keys);
+    outcome.is_behind
 }
 
 /// Waits until the IO threads have tried to write all earlier events to their subscribers' sockets.

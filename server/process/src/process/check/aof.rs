@@ -2,8 +2,8 @@
 
 use super::headroom::Room;
 use super::{EXIT_FAILURE, EXIT_OK, Failure, load_data, prepare, view_of_aof};
-use crate::process::cli::{self, Asked};
-use crate::process::config_file::Purpose;
+use crate::process::cli::{self, CliAction};
+use crate::process::config_file::ConfigPurpose;
 use command_table::Mode;
 use config::text_of;
 use os::{clock, say};
@@ -76,8 +76,8 @@ fn load(path: &Path) -> Result<(), Failure> {
         ("--maxclients", "1"),
     ]
     .map(|(name, value)| [name.to_owned(), value.to_owned()]);
-    let start = match cli::parse_for(Purpose::Check, directives.as_flattened(), Mode::Server) {
-        Ok(Asked::Serve(start)) => start,
+    let start = match cli::parse_for(ConfigPurpose::Check, directives.as_flattened(), Mode::Server) {
+        Ok(CliAction::Serve(start)) => start,
         Ok(_) => unreachable!("the arguments are directives"),
         Err(error) => return Err(Failure::Start(error.to_string())),
     };

@@ -16,17 +16,17 @@ const RESERVE_BYTES_MAX: u64 = 4 << 30;
 
 /// The memory still available under one limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Room {
+pub(super) struct Headroom {
     owner: &'static str,
     free_bytes: u64,
     reserve_bytes: u64,
 }
 
-impl Room {
+impl Headroom {
     /// Returns the headroom under a limit that is shared with other processes.
-    fn shared(owner: &'static str, limit_bytes: u64, free_bytes: u64) -> Room {
+    fn shared(owner: &'static str, limit_bytes: u64, free_bytes: u64) -> Headroom {
         let reserve_bytes = (limit_bytes / 100 * RESERVE_PERCENT).clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX);
-        Room { owner, free_bytes, reserve_bytes }
+        Headroom { owner, free_bytes, reserve_bytes }
     }
 
     /// Whether free memory could soon fall below the reserve, for example if the running server forks.
@@ -39,24 +39,24 @@ impl Room {
     }
 }
 
-impl fmt::Display for Room {
+impl fmt::Display for Headroom {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} has less than {} of free memory", self.owner, super::mebibytes(self.reserve_bytes))
     }
 }
 
 /// Returns the headroom under each limit. Swap does not count, because the running server's data would be swapped out.
-fn rooms() -> impl Iterator<Item = Room> {
+fn headrooms() -> impl Iterator<Item = Headroom> {
     let machine = MEMORY_INFO
         .bytes("MemAvailable:")
-        .map(|free_bytes| Room::shared("the machine", system_memory_bytes(), free_bytes));
+        .map(|free_bytes| Headroom::shared("the machine", system_memory_bytes(), free_bytes));
     let of_group = |Group { limit_bytes, occupied_bytes }| {
-        Room::shared("the container", limit_bytes, limit_bytes.saturating_sub(occupied_bytes))
+        Headroom::shared("the container", limit_bytes, limit_bytes.saturating_sub(occupied_bytes))
     };
     let of_ulimit = |(resource, label)| {
         let (limit_bytes, _) = getrlimit(resource).ok().filter(|&(soft, _)| soft != RLIM_INFINITY)?;
         let free_bytes = limit_bytes.saturating_sub(OWN_STATUS.bytes(label)?);
-        Some(Room {
+        Some(Headroom {
             owner: "the process, under its ulimit,",
             free_bytes,
             reserve_bytes: 2 * RESERVE_BYTES_MIN,
@@ -78,14 +78,14 @@ pub(super) fn usable_bytes() -> u64 {
 }
 
 /// Monitors free memory on a background thread until dropped.
-pub(super) struct Watch {
+pub(super) struct MemoryWatchdog {
     _running: Sender<()>,
 }
 
-impl Watch {
+impl MemoryWatchdog {
     /// Calls `economize` while memory is scarce. Calls `give_up` if free memory falls below the reserve and the check
     /// has allocated a significant amount. Also makes this process the OOM killer's first choice.
-    pub(super) fn start(economize: impl Fn() + Send + 'static, give_up: fn(Room) -> !) -> io::Result<Watch> {
+    pub(super) fn start(economize: impl Fn() + Send + 'static, give_up: fn(Headroom) -> !) -> io::Result<MemoryWatchdog> {
         /// The check may always allocate this much, so that small datasets can be checked on a full machine.
         const NOTICEABLE_BYTES: u64 = 16 << 20;
         // Without `/proc`, the check runs unprotected.
@@ -93,7 +93,7 @@ impl Watch {
         let (running, ended) = channel();
         let before_bytes = os::memory::used_bytes();
         let look = move || {
-            for room in rooms().filter(Room::is_scarce) {
+            for room in headrooms().filter(Headroom::is_scarce) {
                 economize();
                 if room.is_short() && os::memory::used_bytes() > before_bytes + NOTICEABLE_BYTES {
                     give_up(room);
@@ -106,7 +106,7 @@ impl Watch {
                 look();
             }
         })?;
-        Ok(Watch { _running: running })
+        Ok(MemoryWatchdog { _running: running })
     }
 }
 
@@ -117,7 +117,7 @@ mod tests {
     #[test]
     fn a_tenth_stays_free_within_bounds() {
         let is_short =
-            |limit_mb: u64, free_mb: u64| Room::shared("", limit_mb << 20, free_mb << 20).is_short();
+            |limit_mb: u64, free_mb: u64| Headroom::shared("", limit_mb << 20, free_mb << 20).is_short();
         assert!(is_short(100, 31) && !is_short(100, 32));
         assert!(is_short(10_000, 999) && !is_short(10_000, 1000));
         assert!(is_short(1 << 20, 4095) && !is_short(1 << 20, 4096));

@@ -15,7 +15,7 @@ use std::io::{self, Read};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-pub(super) struct Thinning {
+pub(super) struct KeyDiscarder {
     /// The AOF, if the server has one.
     aof: Option<(View, AofNames)>,
     options: ReadOptions,
@@ -28,10 +28,10 @@ pub(super) struct Thinning {
     freed_bytes: AtomicU64,
 }
 
-impl Thinning {
-    pub(super) fn new(aof: Option<(View, AofNames)>, options: ReadOptions) -> Thinning {
+impl KeyDiscarder {
+    pub(super) fn new(aof: Option<(View, AofNames)>, options: ReadOptions) -> KeyDiscarder {
         let (is_on, has_kept_one, named, freed_keys, freed_bytes) = Default::default();
-        Thinning { aof, options, is_on, has_kept_one, named, freed_keys, freed_bytes }
+        KeyDiscarder { aof, options, is_on, has_kept_one, named, freed_keys, freed_bytes }
     }
 
     pub(super) fn switch_on(&self) {

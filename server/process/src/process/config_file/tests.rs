@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn loaded(text: &str) -> Result<Loaded, String> {
-    let mut loaded = Loaded::default();
+fn loaded(text: &str) -> Result<ParsedConfig, String> {
+    let mut loaded = ParsedConfig::default();
     loaded.read_text(text, "test.conf").map_err(|error| error.to_string())?;
     Ok(loaded)
 }
@@ -50,14 +50,14 @@ fn passwords_on_the_command_line_are_found() {
 #[test]
 fn comments_and_order_stay_and_the_result_reads_back() {
     let old = "# my node\nport 7000\nsave 900 1\nsave 300 10\n\nslave-read-only yes\n";
-    let mut loaded = Loaded::default();
+    let mut loaded = ParsedConfig::default();
     loaded.read_text(old, "old").unwrap();
     for (name, value) in [("port", "7001"), ("requirepass", "a \"b\""), ("save", "1 2 3 4")] {
         loaded.values.set(config::row_of(name).unwrap(), &[value.to_owned()]).unwrap();
     }
     let new = config::rewritten(old, &loaded.values, &[]);
     assert!(new.starts_with("# my node\nport 7001\nsave 1 2\nsave 3 4\n\nreplica-read-only yes\n"), "{new}");
-    let mut back = Loaded::default();
+    let mut back = ParsedConfig::default();
     back.read_text(&new, "new").unwrap();
     for (row, param) in config::PARAMS.iter().enumerate() {
         assert_eq!(back.values.get(row), loaded.values.get(row), "{}", param.name);
@@ -136,7 +136,7 @@ fn any_accepted_values_are_the_same_after_a_rewrite() {
         let mut expected: Option<Values> = None;
         for _ in 0..3 {
             write("redis.conf", &text);
-            let mut loaded = Loaded::default();
+            let mut loaded = ParsedConfig::default();
             loaded
                 .read_file(&folder.join("redis.conf"))
                 .unwrap_or_else(|error| panic!("seed {seed}: {error}"));
