@@ -51,7 +51,7 @@ use os::{Socket, Tls, clock, data_clock};
 use peers::IdleConnections;
 use pool::Pool;
 use protocol::{Reply, Resp};
-use session::{Gate, Mail, Mailboxes, Request, Session, Shared, Ticket};
+use session::{Gate, Mail, Mailboxes, ConnRequest, Session, Shared, Ticket};
 use stats::Stats;
 use std::collections::BTreeSet;
 use std::io;
@@ -191,12 +191,12 @@ impl Searches {
 
     /// Returns a request that blocks a writer while another thread [catches up the lagging
     /// indexes](Dataset::help_indexes).
-    pub fn await_indexes(self: &Arc<Self>, lagging: Vec<Weak<LiveIndex>>, session: &Session) -> Request {
+    pub fn await_indexes(self: &Arc<Self>, lagging: Vec<Weak<LiveIndex>>, session: &Session) -> ConnRequest {
         let searches = self.clone();
         let client = session.id();
         let thread = session.thread();
         let ticket = session.ticket();
-        Request::AwaitIndexes(Box::new(move |reply| {
+        ConnRequest::AwaitIndexes(Box::new(move |reply| {
             let data = searches.data.clone();
             let mailboxes = searches.mailboxes.clone();
             let resume =

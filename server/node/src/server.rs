@@ -11,7 +11,7 @@ use migration::Migrations;
 use os::{HttpListeners, Listeners, Shutdown, Tls, clock, random};
 use replication::Replication;
 use scripting::Scripts;
-use session::{Addresses, Audit, ClientMemory, Exclusive, Gate, Mailboxes, Monitors, Shared};
+use session::{ConnectionsByAddress, Audit, ClientMemory, Exclusive, Gate, Mailboxes, Monitors, Shared};
 use stats::Stats;
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -29,7 +29,7 @@ pub struct Server {
     pub audit: Audit,
     pub monitors: Monitors,
     pub client_memory: ClientMemory,
-    pub addresses: Addresses,
+    pub addresses: ConnectionsByAddress,
     pub data: Arc<Dataset>,
     pub scripts: Arc<Scripts>,
     pub disk: Arc<Disk>,

@@ -254,7 +254,7 @@ impl Replication {
         if conn.session().is(session::SessionFlags::RESTORES) {
             self.data.restore().release(conn.session().id());
         }
-        if !conn.may_close_in_order() {
+        if !conn.may_close_gracefully() {
             self.watched().inspect(|watched| watched.link_ended(conn));
         }
         if conn.feed().is_some() {

@@ -5,7 +5,7 @@ use crate::replica::{Replica, ReplicaState, STOP_MARK, announced_ip, replica_lab
 use crate::{Replication, SentinelMonitoring};
 use disk::Recipient;
 use os::{Socket, clock, log};
-use session::{Conn, Feed, FeedState, Mail, ReplicaHandshake, Request};
+use session::{Conn, Feed, FeedState, Mail, ReplicaHandshake, ConnRequest};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use threads::ExclusiveProof;
@@ -13,13 +13,13 @@ use write_log::{Backlog, Cursor, WriteLog};
 
 impl Replication {
     /// Handles the part of PSYNC, SYNC and REPLCONF that needs the connection.
-    pub fn serve_request(self: &Arc<Self>, conn: &mut Conn, request: Request) {
+    pub fn serve_request(self: &Arc<Self>, conn: &mut Conn, request: ConnRequest) {
         match request {
-            Request::Feed(cursor) => self.start_feed(conn, Some(cursor), true),
-            Request::FullSync { needs_length, expects_fullresync } => {
+            ConnRequest::Feed(cursor) => self.start_feed(conn, Some(cursor), true),
+            ConnRequest::FullSync { needs_length, expects_fullresync } => {
                 self.start_full_sync(conn, needs_length, expects_fullresync)
             }
-            Request::Ack { offset, on_disk, safe } => {
+            ConnRequest::Ack { offset, on_disk, safe } => {
                 if let Some(feed) = conn.feed() {
                     feed.acknowledged();
                 }
@@ -28,14 +28,14 @@ impl Replication {
                 self.mailboxes.post_all(|| Mail::LogMoved);
             }
             // Bypass the reply buffer, which is discarded after each command from the master.
-            Request::AckMaster => conn.output_mut().extend_from_slice(&self.answer_getack()),
+            ConnRequest::AckMaster => conn.output_mut().extend_from_slice(&self.answer_getack()),
             // Not about replication.
-            Request::Debug
-            | Request::ShareSocket(_)
-            | Request::UserChanged
-            | Request::SendStrings(_)
-            | Request::AwaitIndexes(_)
-            | Request::LoginFailed { .. } => {}
+            ConnRequest::Debug
+            | ConnRequest::ShareSocket(_)
+            | ConnRequest::UserChanged
+            | ConnRequest::SendStrings(_)
+            | ConnRequest::AwaitIndexes(_)
+            | ConnRequest::LoginFailed { .. } => {}
         }
     }
 

@@ -11,15 +11,15 @@ type Counts = Arc<Mutex<HashMap<IpAddr, usize>>>;
 
 /// The number of open connections from each address.
 #[derive(Default)]
-pub struct Addresses {
+pub struct ConnectionsByAddress {
     counts: Counts,
     /// Each connection from `priority-subnets` holds a clone, so the reference count tracks their number.
     priority: Arc<()>,
 }
 
-impl Addresses {
+impl ConnectionsByAddress {
     /// Counts a new connection. Returns `None` if the address has `max` connections already; 0 means no limit.
-    pub fn connect(&self, address: IpAddr, max: usize) -> Option<AddressCount> {
+    pub fn connect(&self, address: IpAddr, max: usize) -> Option<AddressPermit> {
         let address = network(address);
         let mut counts = self.counts.lock();
         let count = counts.get(&address).copied().unwrap_or(0);
@@ -27,11 +27,11 @@ impl Addresses {
             return None;
         }
         counts.insert(address, count + 1);
-        Some(AddressCount { counts: self.counts.clone(), address, _priority: None })
+        Some(AddressPermit { counts: self.counts.clone(), address, _priority: None })
     }
 
-    /// Includes a connection in [`Addresses::with_priority`].
-    pub fn prioritize(&self, mut count: AddressCount) -> AddressCount {
+    /// Includes a connection in [`ConnectionsByAddress::with_priority`].
+    pub fn prioritize(&self, mut count: AddressPermit) -> AddressPermit {
         count._priority = Some(self.priority.clone());
         count
     }
@@ -43,13 +43,13 @@ impl Addresses {
 }
 
 /// Counts a connection against its address until dropped.
-pub struct AddressCount {
+pub struct AddressPermit {
     counts: Counts,
     address: IpAddr,
     _priority: Option<Arc<()>>,
 }
 
-impl Drop for AddressCount {
+impl Drop for AddressPermit {
     fn drop(&mut self) {
         let mut counts = self.counts.lock();
         if let Some(count) = counts.get_mut(&self.address) {
@@ -69,7 +69,7 @@ mod tests {
     #[test]
     fn connections_count_until_they_are_dropped() {
         let (addresses, [one, other]) =
-            (Addresses::default(), ["10.0.0.1", "10.0.0.2"].map(|a| a.parse().unwrap()));
+            (ConnectionsByAddress::default(), ["10.0.0.1", "10.0.0.2"].map(|a| a.parse().unwrap()));
         let mut open: Vec<_> = (0..2).map(|_| addresses.connect(one, 2)).collect();
         assert!(open.iter().all(Option::is_some));
         assert!(addresses.connect(one, 2).is_none());

@@ -7,12 +7,12 @@ mod input;
 mod output;
 mod waiting;
 
-pub use waiting::Waiting;
+pub use waiting::WaitState;
 
 use crate::large_arguments::LargeInput;
 use crate::master_link::MasterLink;
-use crate::uncommitted::Uncommitted;
-use crate::{AddressCount, Feed, Output, Session, SessionFlags};
+use crate::uncommitted::UncommittedOutput;
+use crate::{AddressPermit, Feed, Output, Session, SessionFlags};
 use os::Socket;
 use protocol::link::LinkEnd;
 use protocol::request::Progress;
@@ -46,16 +46,16 @@ pub struct Conn {
     pub(crate) output: Output,
     /// `output` must not be sent before the AOF has the log up to this offset. 0 if nothing waits.
     held_until: u64,
-    uncommitted: Uncommitted,
+    uncommitted: UncommittedOutput,
     /// Set while the client waits for something other than its socket.
-    waiting: Option<Waiting>,
+    waiting: Option<WaitState>,
     peer: Peer,
     /// The time when the output buffer exceeded its soft limit.
     soft_limit_since_ms: Option<i64>,
     /// The memory of this connection that [`ClientMemory`](crate::memory::ClientMemory) has counted.
     pub(crate) counted_bytes: u64,
     /// Counts this connection against its address. `None` for Unix sockets and outgoing connections.
-    _address_count: Option<AddressCount>,
+    _address_count: Option<AddressPermit>,
     /// The client has closed the connection, or its side of it. What it sent before may still have to be read.
     peer_closed: bool,
     /// [`LinkEnd::Closed`] once a read or write has shown that the peer closed the connection gracefully.
@@ -95,7 +95,7 @@ impl Conn {
             large: None,
             output: Output::default(),
             held_until: 0,
-            uncommitted: Uncommitted::default(),
+            uncommitted: UncommittedOutput::default(),
             waiting: None,
             peer: Peer::Client,
             soft_limit_since_ms: None,
@@ -109,7 +109,7 @@ impl Conn {
         }
     }
 
-    pub fn accepted(socket: Socket, session: Session, address_count: Option<AddressCount>) -> Conn {
+    pub fn accepted(socket: Socket, session: Session, address_count: Option<AddressPermit>) -> Conn {
         Conn { _address_count: address_count, ..Conn::new(socket, session) }
     }
 
@@ -182,13 +182,13 @@ impl Conn {
     }
 
     /// Whether the server may close the connection gracefully. If not, it must be dropped, which resets it.
-    pub fn may_close_in_order(&self) -> bool {
+    pub fn may_close_gracefully(&self) -> bool {
         !self.session.is(SessionFlags::RESET_ON_CLOSE)
     }
 
     /// Gracefully shuts down the sending side, if that is allowed.
     pub fn end_output(&mut self) {
-        if self.may_close_in_order() {
+        if self.may_close_gracefully() {
             self.socket.end_output();
         }
     }

@@ -1,7 +1,7 @@
 //! A debugging session: SCRIPT DEBUG YES or SYNC, then EVAL. While the script is stopped at a line, the debugger
 //! reads commands from the client's socket. They are RESP arrays, and the replies are arrays of status lines.
 //!
-//! Commands that need the interpreter are returned to it as [`Act`] values.
+//! Commands that need the interpreter are returned to it as [`DebuggerAction`] values.
 
 use os::Socket;
 use std::collections::BTreeSet;
@@ -43,7 +43,7 @@ pub struct Debugger {
 }
 
 /// The next action of the interpreter.
-pub enum Act {
+pub enum DebuggerAction {
     /// Nothing: no command has arrived yet.
     Wait,
     /// Nothing: the command has been answered.
@@ -183,25 +183,25 @@ impl Debugger {
 
     /// Reads the client's next command, and runs it unless it needs the interpreter. Waits a little if there
     /// is none.
-    pub fn next_act(&mut self) -> Act {
+    pub fn next_action(&mut self) -> DebuggerAction {
         let words = match split_command(&mut self.input) {
             Ok(Some(words)) => words,
             Ok(None) => return self.read(),
             Err(()) => {
                 self.input.clear();
-                return Act::Fail("protocol error");
+                return DebuggerAction::Fail("protocol error");
             }
         };
         let act = self.act(&words);
         match act {
-            Act::Done => self.send(),
-            Act::Resume => self.running_since = Some(os::clock::monotonic()),
+            DebuggerAction::Done => self.send(),
+            DebuggerAction::Resume => self.running_since = Some(os::clock::monotonic()),
             _ => {}
         }
         act
     }
 
-    fn read(&mut self) -> Act {
+    fn read(&mut self) -> DebuggerAction {
         let mut piece = [0; 1024];
         match self.socket.read(&mut piece) {
             Ok(0) => self.leave(),
@@ -212,32 +212,32 @@ impl Debugger {
             Err(_) => self.leave(),
         }
         if self.disconnected {
-            Act::Resume
+            DebuggerAction::Resume
         } else if self.input.len() > COMMAND_BYTES {
             self.input.clear();
-            Act::Fail("max client buffer reached")
+            DebuggerAction::Fail("max client buffer reached")
         } else {
-            Act::Wait
+            DebuggerAction::Wait
         }
     }
 
-    fn act(&mut self, words: &[Vec<u8>]) -> Act {
+    fn act(&mut self, words: &[Vec<u8>]) -> DebuggerAction {
         let name = words[0].to_ascii_lowercase();
         let number = |at: usize| words.get(at).and_then(|word| protocol::number::parse_i64(word));
         match &*name {
             b"h" | b"help" => HELP.iter().for_each(|line| self.log(line)),
             b"s" | b"step" | b"n" | b"next" => {
                 self.is_stepping = true;
-                return Act::Resume;
+                return DebuggerAction::Resume;
             }
-            b"c" | b"continue" => return Act::Resume,
-            b"a" | b"abort" => return Act::Abort,
-            b"t" | b"trace" => return Act::Trace,
-            b"e" | b"eval" => return Act::Eval(words[1..].join(&b' ')),
+            b"c" | b"continue" => return DebuggerAction::Resume,
+            b"a" | b"abort" => return DebuggerAction::Abort,
+            b"t" | b"trace" => return DebuggerAction::Trace,
+            b"e" | b"eval" => return DebuggerAction::Eval(words[1..].join(&b' ')),
             b"r" | b"redis" | b"v" | b"valkey" | b"server" if words.len() > 1 => {
-                return Act::Call(words[1..].to_vec());
+                return DebuggerAction::Call(words[1..].to_vec());
             }
-            b"p" | b"print" => return Act::Print(words.get(1).cloned().filter(|_| words.len() == 2)),
+            b"p" | b"print" => return DebuggerAction::Print(words.get(1).cloned().filter(|_| words.len() == 2)),
             b"m" | b"maxlen" => self.limit_len(number(1)),
             b"b" | b"break" => self.change_breakpoints(&words[1..]),
             b"l" | b"list" => {
@@ -249,7 +249,7 @@ impl Debugger {
                 b"<error> Unknown Redis Lua debugger command or wrong number of arguments.",
             ))),
         }
-        Act::Done
+        DebuggerAction::Done
     }
 
     fn limit_len(&mut self, len: Option<i64>) {

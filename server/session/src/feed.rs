@@ -22,7 +22,7 @@ use write_log::{Cursor, OffsetUnavailable, WriteLog};
 const PIECE_BYTES: usize = 256 * 1024;
 
 /// The maximum write size after a partial write, when the socket is probably still full.
-const TRIED_BYTES: usize = 4 * 1024;
+const RETRY_WRITE_BYTES: usize = 4 * 1024;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FeedState {
@@ -197,7 +197,7 @@ impl Stream {
         let mut sent = 0;
         loop {
             let from = cursor.get();
-            let most = if self.is_full { TRIED_BYTES } else { PIECE_BYTES };
+            let most = if self.is_full { RETRY_WRITE_BYTES } else { PIECE_BYTES };
             self.piece.clear();
             if from < end {
                 write_log.read(from, most, &mut self.piece).map_err(lost)?;

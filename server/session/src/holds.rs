@@ -61,7 +61,7 @@ struct Hold {
 }
 
 /// The pause as INFO shows it.
-pub struct Summary {
+pub struct PauseSummary {
     pub reason: &'static str,
     pub actions: &'static str,
     pub left_ms: i64,
@@ -183,7 +183,7 @@ impl Holds {
 
     /// Describes the widest hold for INFO, breaking ties by end time. Considers only the pause reasons that Redis also
     /// has.
-    pub fn summary(&self) -> Summary {
+    pub fn summary(&self) -> PauseSummary {
         let now_ms = clock::steady_ms();
         let named = [
             (HoldOwner::ClientPause, "client_pause"),
@@ -200,9 +200,9 @@ impl Holds {
             .expect("there are owners");
         let left_ms = if owner == HoldOwner::Shutdown { 0 } else { until_ms - now_ms };
         match scope {
-            PauseScope::Nothing => Summary { reason: "none", actions: "none", left_ms: 0 },
-            PauseScope::Writes => Summary { reason, actions: "write", left_ms },
-            PauseScope::Keys | PauseScope::All => Summary { reason, actions: "all", left_ms },
+            PauseScope::Nothing => PauseSummary { reason: "none", actions: "none", left_ms: 0 },
+            PauseScope::Writes => PauseSummary { reason, actions: "write", left_ms },
+            PauseScope::Keys | PauseScope::All => PauseSummary { reason, actions: "all", left_ms },
         }
     }
 }

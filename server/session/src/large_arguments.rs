@@ -26,7 +26,7 @@ pub(crate) const LARGE_ARGUMENT_BYTES: usize = 32 * 1024;
 const AHEAD_BYTES: usize = 1 << 20;
 /// The full length is also allocated once `1 / SERIOUS_FRACTION` of it has arrived, while there is still little to
 /// copy.
-const SERIOUS_FRACTION: usize = 256;
+const FULL_ALLOCATION_DIVISOR: usize = 256;
 
 /// An argument that has arrived completely.
 #[derive(Clone)]
@@ -152,10 +152,10 @@ impl LargeArguments {
 #[derive(Default)]
 pub(crate) struct LargeInput {
     pub(crate) whole: LargeArguments,
-    arriving: Option<Arriving>,
+    arriving: Option<PartialArgument>,
 }
 
-struct Arriving {
+struct PartialArgument {
     bytes: Vec<u8>,
     len: usize,
     at: usize,
@@ -164,7 +164,7 @@ struct Arriving {
 impl LargeInput {
     /// Begins receiving an argument of `len` bytes at request offset `at`.
     pub(crate) fn begin(&mut self, at: usize, len: usize) {
-        self.arriving = Some(Arriving { bytes: Vec::new(), len, at });
+        self.arriving = Some(PartialArgument { bytes: Vec::new(), len, at });
     }
 
     /// Appends bytes to the argument in progress. Returns any bytes beyond its end.
@@ -228,7 +228,7 @@ impl LargeInput {
     }
 }
 
-impl Arriving {
+impl PartialArgument {
     fn push(&mut self, bytes: &[u8]) {
         self.make_room(bytes.len());
         self.bytes.extend_from_slice(bytes);
@@ -237,8 +237,8 @@ impl Arriving {
     /// Makes room for at least `more` bytes, which are part of the argument.
     fn make_room(&mut self, more: usize) {
         let have = self.bytes.len();
-        let is_serious = have + more > AHEAD_BYTES.min(self.len / SERIOUS_FRACTION);
-        let room = if is_serious { self.len } else { self.len.min(AHEAD_BYTES) };
+        let allocates_all = have + more > AHEAD_BYTES.min(self.len / FULL_ALLOCATION_DIVISOR);
+        let room = if allocates_all { self.len } else { self.len.min(AHEAD_BYTES) };
         if more > 0 && self.bytes.capacity() < room {
             self.bytes.reserve_exact(room - have);
         }

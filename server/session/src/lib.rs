@@ -41,11 +41,11 @@ mod memory;
 mod monitor;
 mod view;
 
-pub use addresses::{AddressCount, Addresses};
+pub use addresses::{AddressPermit, ConnectionsByAddress};
 pub use audit::{Audit, check_audit_file};
 pub use client_type::{ClientType, has_memory_limit};
-pub use conn::{Conn, REPLIES_BYTES, SMALL_REPLIES_BYTES, Waiting};
-pub use debugger::{Act, Debugger};
+pub use conn::{Conn, REPLIES_BYTES, SMALL_REPLIES_BYTES, WaitState};
+pub use debugger::{DebuggerAction, Debugger};
 pub use feed::{Feed, FeedState};
 pub use holds::{HoldOwner, Holds, PauseScope, UNTIL_RELEASED};
 pub use io_state::{ExclusiveAccess, IoState};
@@ -55,15 +55,15 @@ pub use mailboxes::Mailboxes;
 pub use memory::ClientMemory;
 pub use monitor::{Monitors, append_quoted};
 pub use output::{Output, SharedString};
-pub use queue::{Multi, Queue, Queued};
+pub use queue::{Multi, Queue, QueuedCommand};
 pub use receipt::{Receipt, Receipts};
-pub use request::{ReplicaHandshake, Request};
-pub use session::{ClientMode, Failure, JsonEvidence, ReplyMode, Session, SessionFlags, Waiter};
+pub use request::{ReplicaHandshake, ConnRequest};
+pub use session::{ClientMode, CommandFailure, JsonEvidence, ReplyMode, Session, SessionFlags, Waiter};
 pub use subscriptions::{SubscriptionKind, Subscriptions};
 pub use tracking::{TrackingOpt, TrackingOptions};
 pub use uncommitted::Ticket;
-pub use view::{View, redirect};
-pub use wait::{BlockedOn, Disks, Wait};
+pub use view::{ClientView, redirect};
+pub use wait::{BlockedOn, AofRequirement, Wait};
 
 use std::sync::Arc;
 

@@ -4,7 +4,7 @@
 //! its current thread. Messages to one client stay in order during a move.
 
 use crate::Delivery;
-use crate::receipt::{Confirm, Receipt};
+use crate::receipt::{ReceiptNotifier, Receipt};
 use crate::{Conn, Mail, Mailbox, Session};
 use foldhash::{HashMap, HashSet};
 use os::Shrink;
@@ -35,7 +35,7 @@ impl Default for Mailboxes {
     }
 }
 
-impl Confirm for Mailboxes {
+impl ReceiptNotifier for Mailboxes {
     fn confirm(&self, thread: usize, client: u64) {
         self.post(thread, Mail::Confirmed { client });
     }
@@ -149,7 +149,7 @@ impl Mailboxes {
     /// Begins to move connections away from a thread. Messages to clients wait until the result is dropped.
     ///
     /// Requires: called by thread `from`, between batches.
-    pub fn begin_moves<'a>(&'a self, _: ExclusiveProof<'_>, from: usize) -> Moves<'a> {
+    pub fn begin_moves<'a>(&'a self, _: ExclusiveProof<'_>, from: usize) -> MoveGuard<'a> {
         let moved = self.moved.write();
         let source = self.by_thread[from].get().expect("the thread was started");
         let mut staying = HashSet::default();
@@ -161,7 +161,7 @@ impl Mailboxes {
             Mail::ShardChannelGone { clients, .. } => staying.extend(clients.iter()),
             _ => {}
         });
-        Moves { mailboxes: self, source, moved, staying, targets: HashMap::default() }
+        MoveGuard { mailboxes: self, source, moved, staying, targets: HashMap::default() }
     }
 
     /// Forgets a connection that is being closed.
@@ -175,7 +175,7 @@ impl Mailboxes {
 }
 
 /// A guard for moving connections away from one thread. Dropping it forwards their unread messages.
-pub struct Moves<'a> {
+pub struct MoveGuard<'a> {
     mailboxes: &'a Mailboxes,
     source: &'a Mailbox,
     moved: RwLockWriteGuard<'a, HashMap<u64, usize>>,
@@ -185,7 +185,7 @@ pub struct Moves<'a> {
     targets: HashMap<u64, usize>,
 }
 
-impl Moves<'_> {
+impl MoveGuard<'_> {
     /// Whether a connection can leave now.
     pub fn allows(&self, conn: &Conn) -> bool {
         conn.is_movable() && !self.staying.contains(&conn.session.id)
@@ -215,7 +215,7 @@ impl Moves<'_> {
     }
 }
 
-impl Drop for Moves<'_> {
+impl Drop for MoveGuard<'_> {
     fn drop(&mut self) {
         let mut unread = Vec::new();
         let mut kept = Vec::new();

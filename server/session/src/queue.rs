@@ -30,7 +30,7 @@ struct Entry {
 
 /// A command of a [`Queue`].
 #[derive(Clone, Copy)]
-pub struct Queued<'a> {
+pub struct QueuedCommand<'a> {
     pub command: &'static Command,
     pub argv: Argv<'a>,
     pub target: SlotTarget,
@@ -75,11 +75,11 @@ impl Queue {
         &self.large
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = Queued<'_>> {
+    pub fn iter(&self) -> impl Iterator<Item = QueuedCommand<'_>> {
         self.commands.iter().map(|entry| {
             let ranges = &self.ranges[entry.ranges_at..][..entry.argc as usize];
             let argv = Argv::new(&self.bytes[entry.bytes_at..], ranges).with_large(&self.large);
-            Queued { command: entry.command, argv, target: entry.target }
+            QueuedCommand { command: entry.command, argv, target: entry.target }
         })
     }
 
@@ -165,7 +165,7 @@ impl Multi {
     #[inline]
     pub fn push(
         &mut self,
-        queued: Queued<'_>,
+        queued: QueuedCommand<'_>,
         large: Option<&LargeArguments>,
         flags: Flags,
         needs_exclusive: bool,
@@ -185,7 +185,7 @@ impl Multi {
     #[inline]
     pub fn places(&mut self, db: usize, watched: &[(usize, Box<[u8]>)]) -> &mut Vec<DbSlot> {
         self.places.clear();
-        for Queued { command, argv, target } in self.queue.iter() {
+        for QueuedCommand { command, argv, target } in self.queue.iter() {
             match target {
                 SlotTarget::None => {}
                 SlotTarget::One(slot) => self.places.push((db, slot)),

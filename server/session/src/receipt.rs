@@ -9,13 +9,13 @@
 use std::sync::Arc;
 
 /// Notifies a client's IO thread that the client's replies can be sent.
-pub(crate) trait Confirm: Send + Sync {
+pub(crate) trait ReceiptNotifier: Send + Sync {
     fn confirm(&self, thread: usize, client: u64);
 }
 
 /// Holds back a client's output until dropped.
 pub struct Receipt {
-    pub(crate) to: Arc<dyn Confirm>,
+    pub(crate) to: Arc<dyn ReceiptNotifier>,
     pub(crate) client: u64,
     pub(crate) thread: usize,
 }

@@ -4,7 +4,7 @@ use crate::output::SharedString;
 use write_log::Cursor;
 
 /// The part of a command that needs the connection.
-pub enum Request {
+pub enum ConnRequest {
     /// Makes the client a replica that continues at the cursor.
     Feed(Cursor),
     /// Makes the client a replica that needs a full sync. `needs_length`: the length of the snapshot must be sent
@@ -29,10 +29,10 @@ pub enum Request {
     AwaitIndexes(Box<dyn FnOnce(Vec<u8>) + Send + Sync>),
 }
 
-impl Request {
+impl ConnRequest {
     /// Whether the client becomes a replica.
     pub fn is_sync(&self) -> bool {
-        matches!(self, Request::Feed(_) | Request::FullSync { .. })
+        matches!(self, ConnRequest::Feed(_) | ConnRequest::FullSync { .. })
     }
 }
 

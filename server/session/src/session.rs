@@ -7,7 +7,7 @@ mod interests;
 pub use ending::ReplyMode;
 
 use crate::{
-    BlockedOn, Debugger, Multi, Receipt, ReplicaHandshake, Request, SharedString, Subscriptions, Ticket,
+    BlockedOn, Debugger, Multi, Receipt, ReplicaHandshake, ConnRequest, SharedString, Subscriptions, Ticket,
     TrackingOptions,
 };
 use acl::{Acl, UserConnectionGuard, User};
@@ -164,24 +164,24 @@ pub struct Session {
     /// Set if the next script will be debugged.
     debugger: Option<Box<Debugger>>,
     /// The part of the last command that needs the connection.
-    request: Option<Box<Request>>,
+    request: Option<Box<ConnRequest>>,
     /// Earlier replies are waiting in the output buffer of the connection.
     pub(crate) has_queued_output: bool,
     /// Errors from the last command and its nested calls, for sessions whose replies are discarded. The caller must
     /// take them.
-    failures: Vec<Failure>,
+    failures: Vec<CommandFailure>,
     /// CLIENT CAPA balas-internal-addresses: redirects and CLUSTER replies ignore what nodes announce only for clients.
     wants_internal_addresses: bool,
 }
 
 /// The error of a command from the AOF, the master, a replica or the source of a migration.
-pub struct Failure {
+pub struct CommandFailure {
     /// `None` for an unknown command.
     pub command: Option<&'static Command>,
     pub error: protocol::ReplyError,
 }
 
-impl Failure {
+impl CommandFailure {
     /// Returns the name of the failed command. `argv` is the command as it was received.
     pub fn command_name(&self, argv: protocol::Argv<'_>) -> String {
         let received = || String::from_utf8_lossy(argv.name()).to_ascii_lowercase();
@@ -229,9 +229,9 @@ impl Session {
     reader!(receipt: Option<&Weak<Receipt>>);
     reader!(replica: Option<&ReplicaHandshake>);
     reader!(debugger: Option<&Debugger>);
-    reader!(request: Option<&Request>);
+    reader!(request: Option<&ConnRequest>);
     reader!(has_queued_output: bool);
-    reader!(failures: &[Failure]);
+    reader!(failures: &[CommandFailure]);
     reader!(wants_internal_addresses: bool);
 
     /// Creates a session without a user or a connection.
@@ -289,7 +289,7 @@ impl Session {
         self.name.clear();
         self.monitoring_token = None;
         self.log_out(acl);
-        self.ask(Request::UserChanged);
+        self.ask(ConnRequest::UserChanged);
     }
 
     /// Returns a copy for another thread that runs a command of this client. It contains everything that
@@ -384,12 +384,12 @@ impl Session {
     }
 
     /// Asks the IO thread to finish the running command.
-    pub fn ask(&mut self, request: Request) {
+    pub fn ask(&mut self, request: ConnRequest) {
         self.request = Some(Box::new(request));
     }
 
     #[inline]
-    pub fn take_request(&mut self) -> Option<Request> {
+    pub fn take_request(&mut self) -> Option<ConnRequest> {
         self.request.take().map(|request| *request)
     }
 
@@ -397,21 +397,21 @@ impl Session {
     #[inline]
     pub fn send_string(&mut self, at: usize, string: SharedString) {
         match self.request.as_deref_mut() {
-            Some(Request::SendStrings(strings)) => strings.push((at, string)),
-            _ => self.ask(Request::SendStrings(vec![(at, string)])),
+            Some(ConnRequest::SendStrings(strings)) => strings.push((at, string)),
+            _ => self.ask(ConnRequest::SendStrings(vec![(at, string)])),
         }
     }
 
     /// Must be called when the buffer for replies is truncated to `start`.
     pub fn discard_strings_after(&mut self, start: usize) {
-        if let Some(Request::SendStrings(strings)) = self.request.as_deref_mut() {
+        if let Some(ConnRequest::SendStrings(strings)) = self.request.as_deref_mut() {
             strings.truncate(strings.partition_point(|(at, _)| *at <= start));
         }
     }
 
     /// Returns the length of the strings that [`Session::send_string`] has added after index `start`.
     pub fn string_bytes_after(&self, start: usize) -> usize {
-        let Some(Request::SendStrings(strings)) = self.request.as_deref() else { return 0 };
+        let Some(ConnRequest::SendStrings(strings)) = self.request.as_deref() else { return 0 };
         strings.iter().rev().take_while(|(at, _)| *at > start).map(|(_, string)| string.range.len()).sum()
     }
 
@@ -456,7 +456,7 @@ impl Session {
     #[cold]
     pub fn note_failure(&mut self, command: Option<&'static Command>, error: &protocol::ReplyError) {
         if self.must_obey() || self.is(SessionFlags::REPLICA) {
-            self.failures.push(Failure { command, error: error.clone() });
+            self.failures.push(CommandFailure { command, error: error.clone() });
         }
     }
 
@@ -489,7 +489,7 @@ impl Session {
 
     /// Removes the failures that follow the first `kept` ones.
     #[inline]
-    pub fn take_failures(&mut self, kept: usize) -> Vec<Failure> {
+    pub fn take_failures(&mut self, kept: usize) -> Vec<CommandFailure> {
         self.failures.split_off(kept)
     }
 }

@@ -42,13 +42,13 @@ impl Ticket {
 
 /// The tickets of a connection's output.
 #[derive(Default)]
-pub struct Uncommitted {
+pub struct UncommittedOutput {
     /// Each ticket with the output position at which it starts to apply, on the same scale as `sent_bytes`.
     tickets: VecDeque<(u64, Ticket)>,
     sent_bytes: u64,
 }
 
-impl Uncommitted {
+impl UncommittedOutput {
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.tickets.is_empty()

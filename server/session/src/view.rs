@@ -8,28 +8,28 @@ use os::one_line;
 use protocol::Argv;
 
 /// The information about one connection.
-pub struct View<'a> {
+pub struct ClientView<'a> {
     pub session: &'a Session,
     /// `None` for the client that runs the command.
     conn: Option<&'a Conn>,
     held: Footprint,
 }
 
-impl<'a> View<'a> {
-    pub fn own(session: &'a Session) -> View<'a> {
-        View { session, conn: None, held: Footprint::asking(session, 0, 0) }
+impl<'a> ClientView<'a> {
+    pub fn own(session: &'a Session) -> ClientView<'a> {
+        ClientView { session, conn: None, held: Footprint::asking(session, 0, 0) }
     }
 
     /// Returns the information about the client that runs the command `argv`.
-    pub fn asking(session: &'a Session, argv: Argv<'_>) -> View<'a> {
+    pub fn asking(session: &'a Session, argv: Argv<'_>) -> ClientView<'a> {
         let mut query = Vec::new();
         protocol::reply::write_command(&mut query, argv.iter());
         let argv_bytes = argv.iter().map(<[u8]>::len).sum();
-        View { session, conn: None, held: Footprint::asking(session, query.len(), argv_bytes) }
+        ClientView { session, conn: None, held: Footprint::asking(session, query.len(), argv_bytes) }
     }
 
-    pub fn of(conn: &'a Conn) -> View<'a> {
-        View { session: &conn.session, conn: Some(conn), held: Footprint::of(conn) }
+    pub fn of(conn: &'a Conn) -> ClientView<'a> {
+        ClientView { session: &conn.session, conn: Some(conn), held: Footprint::of(conn) }
     }
 
     pub fn client_type(&self) -> ClientType {

@@ -11,7 +11,7 @@ pub enum Wait {
         replicas: usize,
         offset: u64,
         deadline_ms: Option<i64>,
-        disks: Option<Disks>,
+        disks: Option<AofRequirement>,
         is_required: bool,
     },
     /// BGSAVE waits until more than `taken` snapshots have begun. It replies only then, so that the file contains nothing
@@ -105,7 +105,7 @@ impl Wait {
 
 /// The condition of WAITAOF: the writes must be in the AOF.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Disks {
+pub struct AofRequirement {
     /// This node's AOF must have them, too.
     pub own: bool,
 }

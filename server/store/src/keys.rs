@@ -43,7 +43,7 @@ pub struct Rules {
     /// Lookups update the access time or frequency of keys.
     pub touches: bool,
     /// The access bits hold the last modification time, as the LRM eviction policies require.
-    pub dates_changes: bool,
+    pub tracks_modification_time: bool,
     /// The enabled classes of keyspace notifications.
     pub notify: Classes,
     /// The command can write, so snapshots save its slots first.
@@ -199,7 +199,7 @@ impl<'a> Keys<'a> {
         }
         let rules = &self.rules;
         let slot = self.guards.of(self.data, self.is_exclusive.then_some(rules.writes), self.db, key);
-        let is_observed = self.data.is_observed(slot) || rules.dates_changes;
+        let is_observed = self.data.is_observed(slot) || rules.tracks_modification_time;
         let mut entry = slot.get_mut(key)?;
         self.effects.note_write(is_observed, self.db, key);
         entry.set_access(self.uses.write(key, entry.access(), rules, self.rng));
@@ -282,7 +282,7 @@ impl<'a> Keys<'a> {
         }
         let rules = &self.rules;
         let slot = self.guards.of(self.data, self.is_exclusive.then_some(rules.writes), self.db, key);
-        self.effects.note_write(self.data.is_observed(slot) || rules.dates_changes, self.db, key);
+        self.effects.note_write(self.data.is_observed(slot) || rules.tracks_modification_time, self.db, key);
         let (mut entry, is_new) = slot.get_or_insert_with(key, empty);
         if is_new {
             entry.set_access(self.uses.creation(key, rules));
@@ -348,7 +348,7 @@ impl<'a> Keys<'a> {
             return self.event(Classes::NEW, "new", key);
         }
         // A new value keeps the LFU counter of the key.
-        entry.set_access(match rules.dates_changes {
+        entry.set_access(match rules.tracks_modification_time {
             true => rules.access.created(),
             false => self.uses.write(key, entry.access(), rules, self.rng),
         });

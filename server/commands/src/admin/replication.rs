@@ -6,7 +6,7 @@ use os::log;
 use persistence::{Dialect, Fork};
 use protocol::number::{parse_i64, parse_u64};
 use replication::{FailoverPlan, Master, Replication};
-use session::{Disks, ReplicaHandshake, Request, View, Wait};
+use session::{AofRequirement, ReplicaHandshake, ConnRequest, ClientView, Wait};
 use std::sync::atomic::Ordering;
 use threads::Loading;
 
@@ -66,7 +66,7 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 /// Returns the line that CLIENT LIST shows for this client.
 fn client_line(cx: &Cx<'_>) -> String {
-    os::log::client_line(&View::asking(cx.session, cx.argv).line(cx.real_ms()))
+    os::log::client_line(&ClientView::asking(cx.session, cx.argv).line(cx.real_ms()))
 }
 
 fn sync(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
@@ -110,7 +110,7 @@ fn psync(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
              offset {offset}.",
             server.data.log().end() as i64 + 1 - offset
         ));
-        cx.session.ask(Request::Feed(cursor));
+        cx.session.ask(ConnRequest::Feed(cursor));
         return Ok(());
     }
     check_role_is_known(cx, &label)?;
@@ -172,7 +172,7 @@ fn check_readable(cx: &Cx<'_>) -> HandlerResult {
 fn full_sync(cx: &mut Cx<'_>, expects_fullresync: bool) {
     cx.server.stats.sync_full.fetch_add(1, Ordering::Relaxed);
     let needs_length = !cx.session.replica().is_some_and(|handshake| handshake.eof);
-    cx.session.ask(Request::FullSync { needs_length, expects_fullresync });
+    cx.session.ask(ConnRequest::FullSync { needs_length, expects_fullresync });
 }
 
 /// PSYNC with FAILOVER: makes this replica the master, because its master asks it to.
@@ -305,13 +305,13 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             if cx.session.is(SessionFlags::REPLICA)
                 && let Some(offset) = parse_u64(value)
             {
-                cx.session.ask(Request::Ack { offset, on_disk, safe: safe.unwrap_or(offset) });
+                cx.session.ask(ConnRequest::Ack { offset, on_disk, safe: safe.unwrap_or(offset) });
             }
             return Ok(());
         }
         if is("getack") {
             if cx.session.is(SessionFlags::MASTER) {
-                cx.session.ask(Request::AckMaster);
+                cx.session.ask(ConnRequest::AckMaster);
             }
             return Ok(());
         }
@@ -500,7 +500,7 @@ fn wait_deadline_ms(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<Option<i64>, Rep
     deadline(timeout_ms, cx.real_ms())
 }
 
-fn wait_for_replicas(cx: &mut Cx<'_>, replicas: i64, deadline_ms: Option<i64>, disks: Option<Disks>) {
+fn wait_for_replicas(cx: &mut Cx<'_>, replicas: i64, deadline_ms: Option<i64>, disks: Option<AofRequirement>) {
     // Requesting acks grows the log. Skip it while writes are paused, because a failover may be waiting for a replica
     // to reach the end of the log.
     if !cx.batch.writes_paused {
@@ -540,7 +540,7 @@ fn waitaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         replication::reply_on_disks(&mut cx.reply, own_synced, replicas_synced);
         return Ok(());
     }
-    wait_for_replicas(cx, replicas, deadline_ms, Some(Disks { own: own > 0 }));
+    wait_for_replicas(cx, replicas, deadline_ms, Some(AofRequirement { own: own > 0 }));
     Ok(())
 }
 

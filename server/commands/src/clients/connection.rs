@@ -7,7 +7,7 @@ use acl::Context;
 use command_table::secrets::{self, Secrets};
 use config::Identity;
 use protocol::{Argv, Resp};
-use session::{ClientMode, Request};
+use session::{ClientMode, ConnRequest};
 
 fn ping(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     // Reply BUSY even if the slow script runs on another thread. Monitoring tools and Sentinels use PING to detect it.
@@ -74,7 +74,7 @@ fn authenticate(cx: &mut Cx<'_>, argv: Argv<'_>, name: &[u8], password: &[u8]) -
         Ok(user) => user,
         Err(WrongPassword { delay_ms }) => {
             if delay_ms > 0 {
-                cx.session.ask(Request::LoginFailed { delay_ms });
+                cx.session.ask(ConnRequest::LoginFailed { delay_ms });
             }
             return Err(ReplyError::WRONG_PASS);
         }

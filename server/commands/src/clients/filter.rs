@@ -4,7 +4,7 @@ use crate::common::prelude::*;
 use acl::User;
 use config::Identity;
 use protocol::number::parse_i64;
-use session::{ClientType, Session, View};
+use session::{ClientType, Session, ClientView};
 use std::sync::Arc;
 
 /// All client flag letters in Redis and Valkey.
@@ -55,7 +55,7 @@ impl<'a> Condition<'a> {
         })
     }
 
-    fn holds(&self, view: &View<'_>, now_ms: i64) -> bool {
+    fn holds(&self, view: &ClientView<'_>, now_ms: i64) -> bool {
         let session = view.session;
         let is_set_to = |own: &str, wanted: &[u8]| !own.is_empty() && own.as_bytes() == wanted;
         let has_all = |own: &str, wanted: &[u8]| wanted.iter().all(|letter| own.as_bytes().contains(letter));
@@ -186,7 +186,7 @@ impl<'a> Filter<'a> {
         }
     }
 
-    pub(super) fn matches(&self, view: &View<'_>) -> bool {
+    pub(super) fn matches(&self, view: &ClientView<'_>) -> bool {
         let is_met = |(name, condition): &(String, Condition<'_>)| {
             condition.holds(view, self.now_ms) != name.starts_with("NOT-")
         };

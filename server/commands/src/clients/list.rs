@@ -4,12 +4,12 @@ use super::filter::Filter;
 use crate::common::prelude::*;
 use config::Identity;
 use protocol::number::parse_i64;
-use session::View;
+use session::ClientView;
 use std::ops::Range;
 
 fn info(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     let mut line = String::new();
-    View::asking(cx.session, cx.argv).append_line(cx.real_ms(), cx.settings.identity, &mut line);
+    ClientView::asking(cx.session, cx.argv).append_line(cx.real_ms(), cx.settings.identity, &mut line);
     line.push('\n');
     cx.reply.verbatim("txt", line.as_bytes());
     Ok(())
@@ -22,7 +22,7 @@ struct Lines {
 }
 
 impl Lines {
-    fn of(cx: &mut Cx<'_>, is_wanted: impl Fn(&View<'_>) -> bool) -> Lines {
+    fn of(cx: &mut Cx<'_>, is_wanted: impl Fn(&ClientView<'_>) -> bool) -> Lines {
         let now_ms = cx.real_ms();
         let identity = cx.settings.identity;
         let mut text = String::new();
@@ -89,13 +89,13 @@ fn close_all(cx: &mut Cx<'_>, filter: &Filter<'_>) -> i64 {
     let server = cx.server.clone();
     let proof = cx.proof();
     cx.each_other_client(proof, |thread, conn| {
-        if filter.matches(&View::of(conn)) {
+        if filter.matches(&ClientView::of(conn)) {
             server.data.close_asap(proof, thread, conn);
             server.replication.connection_ended(conn);
             killed += 1;
         }
     });
-    if filter.matches(&View::own(cx.session)) {
+    if filter.matches(&ClientView::own(cx.session)) {
         cx.session.close_after_reply();
         killed += 1;
     }

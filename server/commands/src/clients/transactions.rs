@@ -6,7 +6,7 @@ use crate::exec::{call, needs_exclusive, rights};
 use acl::Context;
 use command_table::Flags;
 use os::clock;
-use session::{Multi, Queued};
+use session::{Multi, QueuedCommand};
 
 fn multi(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     if cx.session.multi().is_some() {
@@ -89,7 +89,7 @@ fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
     cx.reply.array(multi.queue().len());
     let outer = cx.command;
     cx.timer.restart();
-    for Queued { command, argv, target } in multi.queue().iter() {
+    for QueuedCommand { command, argv, target } in multi.queue().iter() {
         // The user's permissions may have changed since the command was queued.
         if let Err((denied, _)) =
             rights::check_permission(cx.server, cx.session, command, argv, Context::Multi)

@@ -192,7 +192,7 @@ impl Batch {
             removes_expired: self.removes_expired[1],
             ignores_expiry: false,
             touches: true,
-            dates_changes: self.settings.maxmemory_policy.is_lrm(),
+            tracks_modification_time: self.settings.maxmemory_policy.is_lrm(),
             notify: self.settings.notify,
             writes: true,
         }

@@ -7,7 +7,7 @@ use config::Settings;
 use node::Server;
 use os::data_clock;
 use protocol::{Argv, Reply, ReplyError};
-use session::{Conn, ExclusiveAccess, Session, SessionFlags, View, Wait};
+use session::{Conn, ExclusiveAccess, Session, SessionFlags, ClientView, Wait};
 use stats::ThreadStats;
 use std::sync::Arc;
 use store::{AccessClock, Keys};
@@ -40,7 +40,7 @@ pub(crate) struct Cx<'a> {
     pub wait: Option<Wait>,
     /// The command runs inside EXEC or a script, so it must not block.
     pub in_transaction: bool,
-    /// No command of the running transaction conflicts with `Request::SendStrings`.
+    /// No command of the running transaction conflicts with `ConnRequest::SendStrings`.
     pub transaction_takes_strings: bool,
     /// The command was blocked and runs again, because one of its keys may be ready.
     pub is_retry: bool,
@@ -72,9 +72,9 @@ impl<'a> Cx<'a> {
     }
 
     /// Calls `show` for every connection, the caller's own first.
-    pub(crate) fn each_client(&mut self, proof: ExclusiveProof<'_>, mut show: impl FnMut(View<'_>)) {
-        show(View::asking(self.session, self.argv));
-        self.each_other_client(proof, |_, conn| show(View::of(conn)));
+    pub(crate) fn each_client(&mut self, proof: ExclusiveProof<'_>, mut show: impl FnMut(ClientView<'_>)) {
+        show(ClientView::asking(self.session, self.argv));
+        self.each_other_client(proof, |_, conn| show(ClientView::of(conn)));
     }
 
     /// Calls `visit` with every other connection that is not being closed, and its thread.
@@ -111,8 +111,8 @@ impl<'a> Cx<'a> {
         }
         let (batch, later_batches) = self.later_batches.add(self.batch, self.server, self.now_ms);
         (self.settings, self.batch, self.later_batches) = (&batch.settings, batch, later_batches);
-        let store::Rules { access, dates_changes, notify, .. } = batch.rules_for_writes();
-        self.keys.replace_rules(store::Rules { access, dates_changes, notify, ..*self.keys.rules() });
+        let store::Rules { access, tracks_modification_time, notify, .. } = batch.rules_for_writes();
+        self.keys.replace_rules(store::Rules { access, tracks_modification_time, notify, ..*self.keys.rules() });
     }
 
     /// Selects another database for the client.
@@ -121,7 +121,7 @@ impl<'a> Cx<'a> {
         self.keys.select(db);
     }
 
-    /// Whether the connection can send large strings directly (`Request::SendStrings`). Otherwise, they must be copied
+    /// Whether the connection can send large strings directly (`ConnRequest::SendStrings`). Otherwise, they must be copied
     /// into the reply.
     pub(crate) fn can_send_directly(&self) -> bool {
         !self.in_transaction && self.takes_compressed_strings()

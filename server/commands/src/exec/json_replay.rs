@@ -14,7 +14,7 @@ use persistence::rdb::{Dialect, Reader, has_magic};
 use persistence::storage::Storage;
 use protocol::json_rules::{self, Mark, Rules, Writer};
 use protocol::{Argv, ErrorKind};
-use session::{Failure, Session};
+use session::{CommandFailure, Session};
 use std::io::{self, Read};
 
 #[derive(Default)]
@@ -139,7 +139,7 @@ impl JsonReplay {
     pub(super) fn check(
         &mut self,
         session: &mut Session,
-        failures: &[Failure],
+        failures: &[CommandFailure],
         argv: Argv<'_>,
         (file, offset): (&PlannedFile, u64),
     ) -> Result<(), LoadError> {

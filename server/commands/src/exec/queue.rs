@@ -4,7 +4,7 @@ use super::Invocation;
 use super::admission::ResolvedCommand;
 use command_table::{Command, DatabaseSpec, Flags};
 use protocol::number::parse_i64;
-use session::{Multi, Queued, Session};
+use session::{Multi, QueuedCommand, Session};
 
 /// A transaction with one of these commands does not know its locks in advance.
 const NEED_EXCLUSIVE: Flags = Flags::EXCLUSIVE
@@ -28,7 +28,7 @@ pub(super) fn push(multi: &mut Multi, found: &ResolvedCommand, invocation: &Invo
     {
         multi.select(db as usize);
     }
-    let queued = Queued { command, argv, target: found.target };
+    let queued = QueuedCommand { command, argv, target: found.target };
     multi.push(queued, invocation.large, found.flags, command.spec.flags.intersects(NEED_EXCLUSIVE));
 }
 

@@ -13,7 +13,7 @@ use persistence::rdb::{Reader, Unsupported, has_magic};
 use persistence::storage::{Disk, Storage};
 use protocol::request::{Limits, Progress, Step};
 use protocol::{ArgVec, Argv, ErrorKind, Slot};
-use session::{ExclusiveAccess, Failure, Session};
+use session::{ExclusiveAccess, CommandFailure, Session};
 use stats::ThreadStats;
 use std::cell::RefCell;
 use std::fs::File;
@@ -432,7 +432,7 @@ fn has_external_effects(command: &Command) -> bool {
 /// State errors can occur in an intact AOF: it lacks writes that a script excluded with `redis.set_repl`, and a
 /// writable replica's own writes can conflict with its master's.
 fn check_failure(
-    failure: &Failure,
+    failure: &CommandFailure,
     argv: Argv<'_>,
     file: &PlannedFile,
     offset: u64,

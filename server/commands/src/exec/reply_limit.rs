@@ -8,7 +8,7 @@ use os::limits::has_memory_for;
 use os::log;
 use protocol::reply::{Overflow, ReplyLimit};
 use protocol::{Reply, ReplyError};
-use session::{ClientType, Mail, Request, SMALL_REPLIES_BYTES, Session, SessionFlags, View};
+use session::{ClientType, Mail, ConnRequest, SMALL_REPLIES_BYTES, Session, SessionFlags, ClientView};
 use stats::ThreadStats;
 
 /// An upper bound on what one socket write accepts. This much of a reply does not count toward the client's memory
@@ -71,7 +71,7 @@ pub(super) fn end_overflow(cx: &mut Cx<'_>, start: usize) {
         return;
     }
     cx.reply.out.shrink_to(SMALL_REPLIES_BYTES);
-    if let Some(Request::SendStrings(_)) = cx.session.request() {
+    if let Some(ConnRequest::SendStrings(_)) = cx.session.request() {
         cx.session.take_request();
     }
     let is_silent = cx.session.is_any(SessionFlags::REPLY_OFF | SessionFlags::REPLY_SKIP);
@@ -90,7 +90,7 @@ pub(super) fn end_overflow(cx: &mut Cx<'_>, start: usize) {
 
 /// Disconnects the client, discarding earlier replies in its pipeline and skipping the remaining commands.
 fn disconnect(cx: &mut Cx<'_>) {
-    note_disconnection(cx.stats, &View::own(cx.session), cx.real_ms());
+    note_disconnection(cx.stats, &ClientView::own(cx.session), cx.real_ms());
     cx.reply.out.clear();
     cx.session.take_request();
     cx.session.close_after_reply();
@@ -100,7 +100,7 @@ fn disconnect(cx: &mut Cx<'_>) {
 }
 
 /// Logs and counts the disconnection of a client that exceeded its output limit.
-pub fn note_disconnection(stats: &ThreadStats, client: &View<'_>, now_ms: i64) {
+pub fn note_disconnection(stats: &ThreadStats, client: &ClientView<'_>, now_ms: i64) {
     stats.output_limit_disconnections.add(1);
     log::warning(&format!(
         "Client {} scheduled to be closed ASAP for overcoming of output buffer limits.",

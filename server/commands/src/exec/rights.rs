@@ -6,7 +6,7 @@ use config::Config;
 use node::Server;
 use os::clock;
 use protocol::{Argv, ReplyError};
-use session::{Session, SessionFlags, View};
+use session::{Session, SessionFlags, ClientView};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -44,7 +44,7 @@ pub fn check_password(
         context,
         object: argv.name().into(),
         user: name.into(),
-        client: View::own(session).line(now_ms),
+        client: ClientView::own(session).line(now_ms),
     };
     server.acl.log.add(settings.acllog_max_len, now_ms, denial);
     let delay = |address| server.acl.failures.add(address, clock::steady_ms(), settings.auth_delay_max_ms);
@@ -119,7 +119,7 @@ pub(crate) fn deny(
         context,
         object: object.into(),
         user: session.user_name().into(),
-        client: View::own(session).line(now_ms),
+        client: ClientView::own(session).line(now_ms),
     };
     server.audit.denied(session, command, argv, &denial);
     server.acl.log.add(settings.acllog_max_len, now_ms, denial);

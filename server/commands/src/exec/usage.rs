@@ -6,7 +6,7 @@ use node::Server;
 use os::clock;
 use protocol::reply::command_len;
 use protocol::{Argv, Slot};
-use session::{Request, Session, Wait, Waiter};
+use session::{ConnRequest, Session, Wait, Waiter};
 use stats::LogKind;
 use stats::hotkeys::Usage;
 
@@ -28,7 +28,7 @@ impl CommandSizes {
 
     /// Adds the size of large strings that the connection sends directly, bypassing the reply buffer.
     fn with_sent_strings(mut self, session: &Session) -> CommandSizes {
-        if let Some(Request::SendStrings(strings)) = session.request() {
+        if let Some(ConnRequest::SendStrings(strings)) = session.request() {
             self.reply += strings.iter().map(|(_, string)| string.range.len()).sum::<usize>();
         }
         self
@@ -39,7 +39,7 @@ impl Executor {
     /// Records a command of a connection that has just been executed. Only needed if its sizes reach
     /// [`Settings::recorded_from_bytes`](config::Settings::recorded_from_bytes).
     ///
-    /// Requires: the session has no pending [`Request`], and is not the master link.
+    /// Requires: the session has no pending [`ConnRequest`], and is not the master link.
     #[inline(always)]
     pub fn record(
         &mut self,

@@ -9,7 +9,7 @@ use persistence::aof::wrapped::Plan;
 use protocol::Argv;
 use scripting::engine::Code;
 use scripting::{Retention, Script, Sha};
-use session::{ClientMode, Request};
+use session::{ClientMode, ConnRequest};
 use std::sync::Arc;
 
 /// Splits the arguments after `numkeys`, which is at position 2, into keys and other arguments.
@@ -132,7 +132,7 @@ fn script_kill(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 fn script_debug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let on_copy = args.flag("YES");
     if on_copy || args.flag("SYNC") {
-        cx.session.ask(Request::Debug);
+        cx.session.ask(ConnRequest::Debug);
     } else if args.flag("NO") {
         cx.session.take_debugger();
     } else {

@@ -11,7 +11,7 @@ use config::Settings;
 use node::Server;
 use os::limits;
 use protocol::ReplyError;
-use session::AddressCount;
+use session::AddressPermit;
 use std::net::IpAddr;
 use std::os::fd::RawFd;
 use std::sync::atomic::Ordering::Relaxed;
@@ -20,7 +20,7 @@ pub(super) const TOO_MANY_CLIENTS: ReplyError = ReplyError::fixed("ERR max numbe
 
 /// A connection that may be opened.
 pub(super) struct Admission {
-    pub address_count: Option<AddressCount>,
+    pub address_count: Option<AddressPermit>,
     /// Only an administrator may keep the connection.
     pub is_reserved: bool,
 }

@@ -162,7 +162,7 @@ fn serve(worker: &mut Worker, guard: &mut BatchGuard<'_>, conn: &mut Conn) {
     // A peer that has closed only its sending half may still get replies that wait for the AOF.
     if !conn.peer_closed() {
         conn.abort();
-        if conn.may_close_in_order() {
+        if conn.may_close_gracefully() {
             conn.socket().shutdown();
         }
     }

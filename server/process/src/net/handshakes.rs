@@ -11,7 +11,7 @@ use mio::event::Event;
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
 use os::{Socket, clock};
-use session::{AddressCount, Addresses};
+use session::{AddressPermit, ConnectionsByAddress};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
@@ -34,8 +34,8 @@ pub(super) struct ConnAddresses {
 
 /// Counts a handshake against its address's limits until dropped.
 pub(super) struct HandshakePermit {
-    _among_connections: Option<AddressCount>,
-    _among_handshakes: AddressCount,
+    _among_connections: Option<AddressPermit>,
+    _among_handshakes: AddressPermit,
 }
 
 struct Handshake {
@@ -58,7 +58,7 @@ pub(super) struct Handshakes {
     pool: Option<HandshakePool<Box<Handshake>, HandshakeStepResult>>,
     in_pool: usize,
     begun: usize,
-    addresses: Addresses,
+    addresses: ConnectionsByAddress,
 }
 
 /// A client after its handshake.
@@ -76,7 +76,7 @@ impl Handshakes {
 
     /// Counts a new handshake toward `maxclients-per-address`. Returns `None` if it must be refused. An address at its
     /// limit is still allowed one handshake at a time, so that the client can read the error.
-    pub(super) fn count(&self, connections: &Addresses, ip: Option<IpAddr>, max: usize) -> Option<HandshakePermit> {
+    pub(super) fn count(&self, connections: &ConnectionsByAddress, ip: Option<IpAddr>, max: usize) -> Option<HandshakePermit> {
         let among_connections = connections.connect(ip?, max);
         let among_handshakes =
             self.addresses.connect(ip?, if among_connections.is_some() { 0 } else { 1 })?;

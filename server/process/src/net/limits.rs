@@ -4,7 +4,7 @@ use super::Closed;
 use commands::{Batch, note_disconnection};
 use config::{BufferLimit, Settings};
 use os::{clock, log};
-use session::{ClientType, Conn, SMALL_REPLIES_BYTES, SessionFlags, View, Wait};
+use session::{ClientType, Conn, SMALL_REPLIES_BYTES, SessionFlags, ClientView, Wait};
 use stats::ThreadStats;
 
 /// The buffers of a connection are shrunk after this idle time.
@@ -37,7 +37,7 @@ pub(super) fn is_over_hard_limit(batch: &Batch, conn: &Conn, bytes: usize) -> bo
 /// Logs and counts the disconnection of a client that exceeded its output buffer limit.
 #[cold]
 pub(super) fn close_for_output(batch: &Batch, stats: &ThreadStats, conn: &Conn) -> Closed {
-    note_disconnection(stats, &View::of(conn), batch.real_ms);
+    note_disconnection(stats, &ClientView::of(conn), batch.real_ms);
     Closed
 }
 
@@ -49,7 +49,7 @@ pub(super) fn close_for_query(batch: &Batch, stats: &ThreadStats, conn: &Conn) -
     let first = &conn.input()[..conn.input().len().min(SHOWN_BYTES)];
     log::warning(&format!(
         "Closing client that reached max query buffer length: {} (qbuf initial bytes: \"{}\")",
-        log::client_line(&View::of(conn).line(batch.real_ms)),
+        log::client_line(&ClientView::of(conn).line(batch.real_ms)),
         log::user_data(&first.escape_ascii().to_string())
     ));
     Closed

@@ -4,7 +4,7 @@ use super::guard::BatchGuard;
 use acl::{Resource, Usage};
 use node::Server;
 use os::log;
-use session::{Conn, ExclusiveAccess, Session, SessionFlags, View};
+use session::{Conn, ExclusiveAccess, Session, SessionFlags, ClientView};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use threads::ExclusiveProof;
@@ -144,7 +144,7 @@ fn close_largest(
             break;
         }
         let Some(conn) = threads[thread].get_mut(id) else { continue };
-        log::notice(&format!("Evicting client: {}", log::client_line(&View::of(conn).line(now_ms))));
+        log::notice(&format!("Evicting client: {}", log::client_line(&ClientView::of(conn).line(now_ms))));
         server.data.close_asap(proof, thread, conn);
         account.evict(thread, conn);
         closed += 1;

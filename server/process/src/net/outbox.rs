@@ -234,7 +234,7 @@ impl Outbox {
             }
         } else {
             let is_closing = conn.session().is(SessionFlags::CLOSE_AFTER_REPLY);
-            if is_closing && conn.may_close_in_order() {
+            if is_closing && conn.may_close_gracefully() {
                 conn.socket().cork();
             }
             if let Err(error) = self.write(guard, meter, conn, allowance) {

@@ -13,7 +13,7 @@ use node::{Server, ServiceLevel};
 use os::{Shrink, clock};
 use protocol::{Reply, Resp};
 use replication::{Replication, no_aof, reply_on_disks};
-use session::{Conn, PauseScope, Wait, Waiting};
+use session::{Conn, PauseScope, Wait, WaitState};
 use stats::{Stats, ThreadStats};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
@@ -47,7 +47,7 @@ impl WaitingClients {
     #[inline]
     pub(super) fn watch(&mut self, stats: &Stats, conn: &mut Conn) {
         if conn.note_watched(true)
-            && let Some(&Waiting { wait, deadline_ms, .. }) = conn.waiting()
+            && let Some(&WaitState { wait, deadline_ms, .. }) = conn.waiting()
         {
             self.add(stats, conn, wait, deadline_ms);
         }
@@ -72,7 +72,7 @@ impl WaitingClients {
     }
 
     /// Ends the wait of a client, if it waits.
-    pub(super) fn end(&mut self, stats: &Stats, conn: &mut Conn) -> Option<Waiting> {
+    pub(super) fn end(&mut self, stats: &Stats, conn: &mut Conn) -> Option<WaitState> {
         self.unwatch(stats, conn);
         conn.end_wait()
     }
@@ -147,7 +147,7 @@ pub(super) fn times_out(data: &Dataset, stats: &ThreadStats, conn: &mut Conn) ->
 pub(super) fn write_reply(
     replication: &Replication,
     batch: &Batch,
-    waiting: &Waiting,
+    waiting: &WaitState,
     resp: Resp,
     out: &mut Vec<u8>,
 ) {

@@ -16,7 +16,7 @@ use node::Server;
 use os::clock;
 use protocol::request::{Limits, Progress, Step};
 use protocol::{Argv, Reply};
-use session::{Conn, Debugger, REPLIES_BYTES, Request, Session, SessionFlags, Wait};
+use session::{Conn, Debugger, REPLIES_BYTES, ConnRequest, Session, SessionFlags, Wait};
 use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -450,22 +450,22 @@ impl Worker {
         match conn.session_mut().take_request() {
             None => {}
             // Login delays and per-user accounting are suspended during a slow script.
-            Some(Request::LoginFailed { .. } | Request::UserChanged) if batch.is(ServerConditions::BUSY) => {}
-            Some(Request::AwaitIndexes(_)) if conn.session().is(SessionFlags::CLOSE_AFTER_REPLY) => {}
-            Some(Request::LoginFailed { delay_ms }) => {
+            Some(ConnRequest::LoginFailed { .. } | ConnRequest::UserChanged) if batch.is(ServerConditions::BUSY) => {}
+            Some(ConnRequest::AwaitIndexes(_)) if conn.session().is(SessionFlags::CLOSE_AFTER_REPLY) => {}
+            Some(ConnRequest::LoginFailed { delay_ms }) => {
                 conn.delay_reply(out.split_off(start), clock::steady_ms() + delay_ms as i64)
             }
-            Some(Request::AwaitIndexes(resume)) => {
+            Some(ConnRequest::AwaitIndexes(resume)) => {
                 // Later messages must not overtake the reply.
                 let is_held = !conn.session().is_any(SessionFlags::TRACKING | SessionFlags::SUBSCRIBED);
                 resume(out.split_off(if is_held { start } else { out.len() }));
                 conn.start_waiting(Wait::Indexing);
                 conn.interrupt();
             }
-            Some(Request::UserChanged) => self.meter.work_for(conn.session()),
-            Some(Request::SendStrings(strings)) => self.outbox.insert_strings(conn, strings),
-            Some(Request::Debug) => debug_scripts(conn),
-            Some(Request::ShareSocket(take)) => match conn.socket().duplicate() {
+            Some(ConnRequest::UserChanged) => self.meter.work_for(conn.session()),
+            Some(ConnRequest::SendStrings(strings)) => self.outbox.insert_strings(conn, strings),
+            Some(ConnRequest::Debug) => debug_scripts(conn),
+            Some(ConnRequest::ShareSocket(take)) => match conn.socket().duplicate() {
                 Ok(socket) => take(socket),
                 Err(_) => conn.close_asap(),
             },

@@ -6,7 +6,7 @@ use super::state::{Shared, tick, with_host};
 use crate::engine::{CallResult, Host};
 use lua::{Buffer, Error, FrameInfo, Lua, Result, Table, Value, View, number};
 use protocol::{ArgVec, Argv};
-use session::{Act, Debugger};
+use session::{DebuggerAction, Debugger};
 use std::rc::Rc;
 
 /// The maximum depth of nested tables that are shown.
@@ -45,20 +45,20 @@ fn at_line(lua: &mut Lua, shared: &Shared, globals: Table, line: usize) -> Resul
         return Ok(());
     }
     loop {
-        match with_debugger(Debugger::next_act).unwrap_or(Act::Resume) {
-            Act::Done => continue,
-            Act::Wait => {
+        match with_debugger(Debugger::next_action).unwrap_or(DebuggerAction::Resume) {
+            DebuggerAction::Done => continue,
+            DebuggerAction::Wait => {
                 with_host(tick).unwrap_or(Ok(()))?;
                 continue;
             }
-            Act::Resume => return Ok(()),
-            Act::Abort => return Err(raise(lua, "script aborted for user request")),
-            Act::Fail(text) => return Err(raise(lua, text)),
-            Act::Eval(code) => eval(lua, &code)?,
-            Act::Call(words) => call(lua, shared, &words)?,
-            Act::Print(Some(name)) => print_variable(lua, globals, &name)?,
-            Act::Print(None) => print_locals(lua)?,
-            Act::Trace => trace(lua)?,
+            DebuggerAction::Resume => return Ok(()),
+            DebuggerAction::Abort => return Err(raise(lua, "script aborted for user request")),
+            DebuggerAction::Fail(text) => return Err(raise(lua, text)),
+            DebuggerAction::Eval(code) => eval(lua, &code)?,
+            DebuggerAction::Call(words) => call(lua, shared, &words)?,
+            DebuggerAction::Print(Some(name)) => print_variable(lua, globals, &name)?,
+            DebuggerAction::Print(None) => print_locals(lua)?,
+            DebuggerAction::Trace => trace(lua)?,
         }
         with_debugger(Debugger::send);
     }

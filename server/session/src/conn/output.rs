@@ -2,7 +2,7 @@
 
 use super::{Conn, REPLIES_BYTES};
 use crate::output::REUSED_BYTES_MAX;
-use crate::uncommitted::Uncommitted;
+use crate::uncommitted::UncommittedOutput;
 use crate::{Output, Session, Ticket};
 use config::BufferLimit;
 use os::write_some;
@@ -13,7 +13,7 @@ use std::mem;
 impl Conn {
     reader!(output: &Output);
     reader!(held_until: u64);
-    reader!(uncommitted: &Uncommitted);
+    reader!(uncommitted: &UncommittedOutput);
 
     /// Returns the output buffer, for appending. Only the connection sends from it.
     #[inline]
@@ -74,7 +74,7 @@ impl Conn {
         // Writing to a `Vec` cannot fail.
         let _ = self.output.write_to(&mut kept, self.uncommitted.free_bytes());
         Reply::new(&mut kept, self.session.resp).error(&ReplyError::UNCOMMITTED);
-        (self.output, self.uncommitted) = (Output::from((kept, 0)), Uncommitted::default());
+        (self.output, self.uncommitted) = (Output::from((kept, 0)), UncommittedOutput::default());
         self.session.close_after_reply();
     }
 

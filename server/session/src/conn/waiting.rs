@@ -5,7 +5,7 @@ use crate::Wait;
 use acl::DelayGuard;
 
 /// The reason why a client waits.
-pub struct Waiting {
+pub struct WaitState {
     pub wait: Wait,
     /// The deadline, as registered in the IO thread's timeout list.
     pub deadline_ms: Option<i64>,
@@ -17,14 +17,14 @@ pub struct Waiting {
     is_watched: bool,
 }
 
-impl Waiting {
-    fn new(wait: Wait, deadline_ms: Option<i64>) -> Waiting {
-        Waiting { wait, deadline_ms, _delay: None, late_reply: Vec::new(), is_watched: false }
+impl WaitState {
+    fn new(wait: Wait, deadline_ms: Option<i64>) -> WaitState {
+        WaitState { wait, deadline_ms, _delay: None, late_reply: Vec::new(), is_watched: false }
     }
 }
 
 impl Conn {
-    reader!(waiting: Option<&Waiting>);
+    reader!(waiting: Option<&WaitState>);
 
     #[inline]
     pub fn is_waiting(&self) -> bool {
@@ -44,17 +44,17 @@ impl Conn {
             Wait::Replicas { deadline_ms, .. } => deadline_ms,
             _ => None,
         };
-        self.waiting = Some(Waiting::new(wait, deadline_ms));
+        self.waiting = Some(WaitState::new(wait, deadline_ms));
     }
 
     /// Suspends the client until its user is back within its rate limits.
     pub fn delay(&mut self, delay: DelayGuard) {
-        self.waiting = Some(Waiting { _delay: Some(delay), ..Waiting::new(Wait::Delayed, None) });
+        self.waiting = Some(WaitState { _delay: Some(delay), ..WaitState::new(Wait::Delayed, None) });
     }
 
     /// Delays the reply to a failed login until `deadline_ms`.
     pub fn delay_reply(&mut self, late_reply: Vec<u8>, deadline_ms: i64) {
-        self.waiting = Some(Waiting { late_reply, ..Waiting::new(Wait::LoginFailed, Some(deadline_ms)) });
+        self.waiting = Some(WaitState { late_reply, ..WaitState::new(Wait::LoginFailed, Some(deadline_ms)) });
     }
 
     /// Records whether a waiting client is in its thread's wait lists. Returns true if this changed the flag.
@@ -66,7 +66,7 @@ impl Conn {
 
     /// Lets a wait for replicas time out at its next check.
     pub fn expire_wait(&mut self) {
-        if let Some(Waiting { wait: Wait::Replicas { deadline_ms, .. }, .. }) = &mut self.waiting {
+        if let Some(WaitState { wait: Wait::Replicas { deadline_ms, .. }, .. }) = &mut self.waiting {
             *deadline_ms = Some(0);
         }
     }
@@ -78,7 +78,7 @@ impl Conn {
         }
     }
 
-    pub fn end_wait(&mut self) -> Option<Waiting> {
+    pub fn end_wait(&mut self) -> Option<WaitState> {
         self.waiting.take().inspect(|_| self.session.blocked = None)
     }
 }

@@ -1,7 +1,7 @@
 //! The user of a session, and the flags that follow from its rules.
 
 use super::{Session, SessionFlags};
-use crate::request::Request;
+use crate::request::ConnRequest;
 use acl::{Acl, UserConnectionGuard, User};
 use stats::Stats;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ impl Session {
     /// Completes an AUTH that [`Session::log_in`] has accepted.
     pub fn note_password(&mut self, password: &[u8]) {
         self.password_fingerprint = Some(acl::Hash::of(password).fingerprint());
-        self.ask(Request::UserChanged);
+        self.ask(ConnRequest::UserChanged);
     }
 
     /// Returns this session with a user's permissions, for ACL checks without a connection. It does not count toward

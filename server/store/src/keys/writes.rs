@@ -19,7 +19,7 @@ impl Keys<'_> {
     /// control the order of its changes.
     #[inline]
     pub fn note_write(&mut self, db: usize, key: &[u8]) {
-        let is_observed = self.data.is_observed(self.slot_in(db, key)) || self.rules.dates_changes;
+        let is_observed = self.data.is_observed(self.slot_in(db, key)) || self.rules.tracks_modification_time;
         self.effects.note_write(is_observed, db, key);
     }
 
@@ -112,7 +112,7 @@ impl Keys<'_> {
         writes.dedup_by(|a, b| (a.db, &a.key, a.kind) == (b.db, &b.key, b.kind));
         for WriteAccess { db, key, kind, keeps_access, .. } in writes.drain(..) {
             let slot = self.guards.of(self.data, self.is_exclusive.then_some(self.rules.writes), db, &key);
-            if self.rules.dates_changes && !keeps_access {
+            if self.rules.tracks_modification_time && !keeps_access {
                 slot.get_and_touch(&key, |_| self.rules.access.created());
             }
             self.data.record_change(slot, Change::Key(&key, kind), self.effects);

@@ -9,7 +9,7 @@ use cluster_bus::{CommandError, ID_LEN, MigrationId, NodeId, SlotSet};
 use migration::{Job, Migrations, Operation, State};
 use protocol::Slot;
 use protocol::number::parse_i64;
-use session::{Request, Wait};
+use session::{ConnRequest, Wait};
 use std::sync::Arc;
 
 fn migrations<'a>(cx: &Cx<'a>) -> Result<&'a Arc<Migrations>, ReplyError> {
@@ -211,7 +211,7 @@ pub(in crate::admin) fn syncslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Handl
     let (migrations, importer) =
         (migrations.clone(), Box::new(Importer::new(cx.server.clone(), migrations, cx.session)));
     let import = move |socket| migrations.import((name, peer), slots, socket, importer);
-    cx.session.ask(Request::ShareSocket(Box::new(import)));
+    cx.session.ask(ConnRequest::ShareSocket(Box::new(import)));
     cx.wait = Some(Wait::HandedOver);
     Ok(())
 }
