@@ -5,7 +5,7 @@ use cluster_bus::NodeId;
 use replication::CommitRule;
 use session::{HoldOwner, Ticket};
 use std::sync::atomic::Ordering::Relaxed;
-use store::{Fate, Publication};
+use store::{CommitStatus, Publication};
 
 impl Cluster {
     /// Updates which replicas the server waits for, and how long it may serve. Must run before the change is announced
@@ -52,10 +52,10 @@ impl Cluster {
     pub fn publish_committed(&self) {
         let mut held = self.held_messages.lock();
         while let Some((ticket, Publication { channel, message, is_shard })) = held.front() {
-            match self.data.commits().fate(*ticket) {
-                Fate::Committed => self.with(|machine, cx| machine.publish(cx, channel, message, *is_shard)),
-                Fate::Pending => return,
-                Fate::Unknown => {}
+            match self.data.commits().commit_status(*ticket) {
+                CommitStatus::Committed => self.with(|machine, cx| machine.publish(cx, channel, message, *is_shard)),
+                CommitStatus::Pending => return,
+                CommitStatus::Unknown => {}
             }
             held.pop_front();
         }

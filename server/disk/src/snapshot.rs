@@ -249,7 +249,7 @@ impl Snapshots {
         let id = self.data.keyspace().begin_snapshot(moment.collector.clone());
         let id = id.ok_or_else(|| io::Error::other("another snapshot is running"))?;
         self.running.lock().push((Some(id), moment.collector.clone()));
-        self.data.limits().outdate();
+        self.data.limits().request_plan();
         self.taken.fetch_add(1, Ordering::Relaxed);
         self.stats.count_snapshot(paused_at.elapsed());
         drop(exclusive);

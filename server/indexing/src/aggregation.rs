@@ -6,7 +6,7 @@ use config::Settings;
 use os::random;
 use search::{Aggregation, Args, Definition, Hits, Hybrid, NodeOptions, Rounds, Rows, Source, Table};
 use std::cell::Cell;
-use store::Access;
+use store::IndexAccess;
 
 impl Question for Aggregation {
     const NAME: &str = "AGGREGATE";
@@ -35,7 +35,7 @@ impl Question for Aggregation {
         searches: &Searches,
         query: &Query<Self>,
         scope: Option<&Scope<'_>>,
-        access: Access,
+        access: IndexAccess,
     ) -> Result<Rows> {
         let live = &query.index;
         let written = query.index.journal().follow();

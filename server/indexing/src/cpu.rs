@@ -8,7 +8,7 @@ thread_local! {
 
 /// Returns the CPU time of this thread, without the indexing that it has done for writers.
 fn thread_cpu_nanos() -> u64 {
-    os::clock::thread_cpu_nanos() - store::nanos_of_writers()
+    os::clock::thread_cpu_nanos() - store::nanos_charged_to_writers()
 }
 
 /// Runs a job, and returns its result and CPU time in nanoseconds, including the time reported by other shards.

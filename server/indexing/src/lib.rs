@@ -57,7 +57,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Once, Weak};
 use std::time::Duration;
-use store::{Access, Dataset, LiveIndex};
+use store::{IndexAccess, Dataset, LiveIndex};
 
 type Result<T> = std::result::Result<T, SearchError>;
 
@@ -185,7 +185,7 @@ impl Searches {
     fn work_on(&self, index: &LiveIndex) -> bool {
         self.data.merge_segments(index) | self.data.refresh_stale_keys(index) | index.apply_some(u64::MAX)
             || !self.data.lacks_memory_for(index)
-                && self.data.feed_index(index, Access::Background, data_clock::now_ms())
+                && self.data.feed_index(index, IndexAccess::Background, data_clock::now_ms())
             || !self.data.indexes().has_loaded_graphs() && index.update_graph()
     }
 

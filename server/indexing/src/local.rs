@@ -10,7 +10,7 @@ use search::{
 };
 use session::Session;
 use std::sync::Arc;
-use store::{Access, Fields, LiveIndex, WrittenKeys, with_source};
+use store::{IndexAccess, RequiredFields, LiveIndex, WrittenKeys, with_source};
 
 /// The maximum number of retries when a hit stops matching before its content is read.
 pub(crate) const REPETITIONS: usize = 2;
@@ -44,7 +44,7 @@ impl Question for Request {
         self.needs_only(definition, count)
     }
 
-    fn answer(searches: &Searches, query: &Query, scope: Option<&Scope<'_>>, access: Access) -> Result<Hits> {
+    fn answer(searches: &Searches, query: &Query, scope: Option<&Scope<'_>>, access: IndexAccess) -> Result<Hits> {
         searches.search_here(query, scope, access)
     }
 
@@ -65,7 +65,7 @@ impl Searches {
         &self,
         query: &Query,
         scope: Option<&Scope<'_>>,
-        access: Access,
+        access: IndexAccess,
     ) -> Result<Hits> {
         let mut repetitions = 0..REPETITIONS;
         loop {
@@ -103,7 +103,7 @@ impl Searches {
     }
 
     /// Reads a key's fields. Returns `None` if the key is gone or the deadline has passed.
-    fn stored(&self, query: &Query, key: &[u8], access: Access) -> Option<Document> {
+    fn stored(&self, query: &Query, key: &[u8], access: IndexAccess) -> Option<Document> {
         self.read_key(query, key, access, |source| Document::extract(&query.index.definition, source)).ok()?
     }
 
@@ -112,7 +112,7 @@ impl Searches {
         &self,
         query: &Query<Q>,
         key: &[u8],
-        access: Access,
+        access: IndexAccess,
         mut read: impl FnMut(Source<'_>) -> T,
     ) -> std::result::Result<Option<T>, search::Error> {
         loop {
@@ -139,10 +139,10 @@ impl Searches {
         &self,
         query: &Query<Q>,
         scope: Option<&Scope<'_>>,
-        access: Access,
+        access: IndexAccess,
     ) -> Result<u64> {
         let is_enough = |count| query.request.needs_only(&query.index.definition, count);
-        let fields = if query.index.old_fields.is_some_and(is_enough) { Fields::Old } else { Fields::All };
+        let fields = if query.index.old_fields.is_some_and(is_enough) { RequiredFields::Old } else { RequiredFields::All };
         self.catch_up(&query.index, fields, scope, access, &query.deadline)
     }
 
@@ -150,18 +150,18 @@ impl Searches {
     fn catch_up(
         &self,
         index: &LiveIndex,
-        fields: Fields,
+        fields: RequiredFields,
         scope: Option<&Scope<'_>>,
-        access: Access,
+        access: IndexAccess,
         deadline: &Deadline,
     ) -> Result<u64> {
-        if let Access::Transaction { mark } = access
+        if let IndexAccess::Transaction { mark } = access
             && self.data.is_replica()
             && self.data.has_backlog_for(index, fields, mark)
         {
             return Err(SearchError::Backlog);
         }
-        let gives_up = || deadline.has_passed() || fields == Fields::All && self.data.lacks_memory_for(index);
+        let gives_up = || deadline.has_passed() || fields == RequiredFields::All && self.data.lacks_memory_for(index);
         let error = || if deadline.has_passed() { SearchError::TIMEOUT } else { SearchError::Unfinished };
         let catch_up = || match scope {
             Some(scope) => {
@@ -177,8 +177,8 @@ impl Searches {
         let deadline = Deadline::of_client(session, 0);
         self.submit(Reach::ThisNode, Some(&index.clone()), session, move |searches, _| {
             // If the scan runs out of memory, the command resumes anyway, and its search reports the error.
-            let fields = if searches.data.lacks_memory_for(&index) { Fields::Old } else { Fields::All };
-            let _ = searches.catch_up(&index, fields, None, Access::Background, &deadline);
+            let fields = if searches.data.lacks_memory_for(&index) { RequiredFields::Old } else { RequiredFields::All };
+            let _ = searches.catch_up(&index, fields, None, IndexAccess::Background, &deadline);
             Ok(())
         })
     }
@@ -188,7 +188,7 @@ impl Searches {
         &self,
         query: &Query<Q>,
         scope: Option<&Scope<'_>>,
-        access: Access,
+        access: IndexAccess,
         read: impl FnOnce(&Index, Visibility<'_>, &dyn Fn() -> bool) -> std::result::Result<T, search::Error>,
     ) -> Result<T> {
         let matcher = query.patterns.as_deref().map(patterns::matcher);
@@ -217,7 +217,7 @@ impl Searches {
         query: &Query,
         hits: &mut [Hit],
         (snapshot, written): (&Index, &WrittenKeys<'_>),
-        access: Access,
+        access: IndexAccess,
         is_late: &dyn Fn() -> bool,
     ) -> std::result::Result<Vec<bool>, search::Error> {
         let definition = &query.index.definition;
@@ -250,8 +250,8 @@ impl Searches {
     }
 
     /// Returns an index's statistics, and the fraction of existing keys that have been scanned.
-    pub fn stats_here(&self, live: &LiveIndex, access: Access) -> (Stats, f64) {
-        let result = self.catch_up(live, Fields::All, None, access, &Deadline::after(STATS_PATIENCE_MS));
+    pub fn stats_here(&self, live: &LiveIndex, access: IndexAccess) -> (Stats, f64) {
+        let result = self.catch_up(live, RequiredFields::All, None, access, &Deadline::after(STATS_PATIENCE_MS));
         // Clients treat 1 as "fully indexed", so stay below it while earlier writes are still queued.
         let most = if result.is_ok() { 1.0 } else { 0.99 };
         (live.read(&|| false, Index::stats).unwrap_or_default(), live.scanned().min(most))
@@ -261,7 +261,7 @@ impl Searches {
     ///
     /// Requires: exclusive access, and no slot is locked.
     pub fn indexed_keys(&self, live: &LiveIndex) -> Vec<Box<[u8]>> {
-        self.data.catch_up(live, Fields::All, Access::Exclusive, &|| false);
+        self.data.catch_up(live, RequiredFields::All, IndexAccess::Exclusive, &|| false);
         live.read(&|| false, |index| index.keys().map(Box::from).collect()).unwrap_or_default()
     }
 }

@@ -6,7 +6,7 @@ use os::clock;
 use protocol::{ArgVec, Reply, Resp};
 use search::{Aggregation, Args, Definition, Request};
 use std::time::Duration;
-use store::Access;
+use store::IndexAccess;
 
 /// A profiling request to a shard. Its arguments are the RESP version, then the name and arguments of the request to
 /// profile.
@@ -42,7 +42,7 @@ impl Question for Profile {
         searches: &Searches,
         query: &Query<Self>,
         scope: Option<&Scope<'_>>,
-        access: Access,
+        access: IndexAccess,
     ) -> Result<Vec<u8>> {
         let Profile { ref request, resp, parsing } = query.request;
         let mut steps = Vec::new();

@@ -9,7 +9,7 @@ use search::Index;
 use session::Mail;
 use std::ops::Range;
 use std::time::Duration;
-use store::{Access, Fields, IndexSet, LiveIndex, RemovalReason};
+use store::{IndexAccess, RequiredFields, IndexSet, LiveIndex, RemovalReason};
 
 /// The number of keys deleted per period of exclusive access.
 const STEP_KEYS: usize = 2000;
@@ -73,12 +73,12 @@ impl Searches {
         // If the scan runs out of memory, pause it and free memory by deleting the keys found so far.
         let stops_scan = || self.data.lacks_memory_for(index) || self.is_gone(index);
         // An index that deletes only keys written since its creation does not need to finish a scan.
-        let fields = if index.definition.deletes_only_written_keys() { Fields::Old } else { Fields::All };
+        let fields = if index.definition.deletes_only_written_keys() { RequiredFields::Old } else { RequiredFields::All };
         let mut deleted = 0;
         let result = os::memory::as_data(|| {
             loop {
                 let is_complete =
-                    self.data.catch_up(index, fields, Access::Background, &stops_scan).is_some();
+                    self.data.catch_up(index, fields, IndexAccess::Background, &stops_scan).is_some();
                 let mut numbers = None;
                 while !numbers.as_ref().is_some_and(Range::<u32>::is_empty) {
                     self.write_for(index, || {
@@ -94,7 +94,7 @@ impl Searches {
                         deleted += self.purge_step(index, &mut numbers, why);
                         Ok(Catalog::default())
                     })?;
-                    self.data.catch_up(index, Fields::Old, Access::Background, &|| false);
+                    self.data.catch_up(index, RequiredFields::Old, IndexAccess::Background, &|| false);
                     std::thread::sleep(STEP_GAP);
                 }
                 if is_complete {
@@ -110,7 +110,7 @@ impl Searches {
     /// number deleted. Requires: exclusive access.
     fn purge_step(&self, live: &LiveIndex, numbers: &mut Option<Range<u32>>, why: RemovalReason) -> usize {
         // A key must stay if a write since the last step has taken it out of the index.
-        self.data.catch_up(live, Fields::Old, Access::Exclusive, &|| false);
+        self.data.catch_up(live, RequiredFields::Old, IndexAccess::Exclusive, &|| false);
         let next_keys = |index: &Index| -> Vec<Box<[u8]>> {
             let numbers = numbers.get_or_insert_with(|| index.document_numbers());
             numbers.filter_map(|number| index.key_of(number)).take(STEP_KEYS).map(Box::from).collect()

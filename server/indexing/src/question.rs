@@ -8,7 +8,7 @@ use search::{Args, Definition, Index, NodeOptions, Request};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use store::{Access, LiveIndex};
+use store::{IndexAccess, LiveIndex};
 
 /// A parsed command that each shard runs on its own keys.
 pub trait Question: Sized + Send + 'static {
@@ -41,7 +41,7 @@ pub trait Question: Sized + Send + 'static {
         searches: &Searches,
         query: &Query<Self>,
         scope: Option<&Scope<'_>>,
-        access: Access,
+        access: IndexAccess,
     ) -> Result<Self::Part>;
 
     /// Returns extra arguments that advertise to other nodes which encodings [`Question::decode`] supports.
@@ -91,7 +91,7 @@ impl<Q> Query<Q> {
 /// Whether a command searches only this node or all shards.
 #[derive(Clone, Copy)]
 pub enum Place {
-    Here(Access),
+    Here(IndexAccess),
     /// With `reads_here`, a replica searches its own data instead of querying its master, unless the master is
     /// migrating or importing a slot key by key.
     AllShards {

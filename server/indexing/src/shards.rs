@@ -11,7 +11,7 @@ use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use store::{Access, LiveIndex};
+use store::{IndexAccess, LiveIndex};
 
 /// The retry interval while slot ownership or an index definition is changing.
 const RETRY: Duration = Duration::from_millis(5);
@@ -52,7 +52,7 @@ impl Searches {
             migrating: routing.migrating.iter().map(|&(slot, _)| slot).collect(),
             counted: Default::default(),
         };
-        let part = Q::answer(self, query, Some(&scope), Access::Background)?;
+        let part = Q::answer(self, query, Some(&scope), IndexAccess::Background)?;
         let after = self.claim()?;
         let may_have_lost_keys = !Arc::ptr_eq(&before, &after)
             && (before.slots.iter().any(|slot| !after.slots.contains(slot))
@@ -146,7 +146,7 @@ impl Searches {
     pub fn stats_of_shards(&self, index: &Arc<LiveIndex>, deadline: &Deadline) -> Result<(Stats, f64)> {
         self.until_settled(index, deadline, |index| {
             let claim = self.claim()?;
-            let here = || Ok(self.stats_here(index, Access::Background));
+            let here = || Ok(self.stats_here(index, IndexAccess::Background));
             let command = messages::ask_info(index);
             let parts = self.ask_owners(&claim, false, (&command, deadline), messages::read_info, here)?;
             let mut sum = Stats::default();

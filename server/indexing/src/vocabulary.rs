@@ -3,7 +3,7 @@
 use crate::question::{Query, Question, Scope};
 use crate::{Result, Searches};
 use search::{Args, Definition, SpellCheck, TagValues, TermCounts};
-use store::Access;
+use store::IndexAccess;
 
 /// Implements [`Question`] for a type whose method `count` returns [`TermCounts`].
 macro_rules! counts_terms {
@@ -21,7 +21,7 @@ macro_rules! counts_terms {
                 searches: &Searches,
                 query: &Query<Self>,
                 scope: Option<&Scope<'_>>,
-                access: Access,
+                access: IndexAccess,
             ) -> Result<TermCounts> {
                 searches.read_index(query, scope, access, |index, is_visible, is_late| {
                     query.request.count(index, is_visible, is_late)

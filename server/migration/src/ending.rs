@@ -105,7 +105,7 @@ impl JobContext<'_> {
 
     /// Deletes the keys in the job's slots that this node does not own. Returns early if this node becomes a replica.
     pub(crate) fn delete_keys(&self) {
-        let _reprieve = self.data.eviction().reprieve();
+        let _eviction_pause = self.data.eviction().eviction_pause();
         let mut pace = Throttle::default();
         let mut backoff = Backoff::default();
         let mut deletions = self.job.slots.iter().map(SlotDeletion::new).peekable();

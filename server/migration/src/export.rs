@@ -26,7 +26,7 @@ use protocol::{SLOT_COUNT, Slot};
 use std::io::{self, Write};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
-use store::Fate;
+use store::CommitStatus;
 
 /// The slots are paused for the ownership transfer once the unsent writes are down to this size.
 const HOLD_LAG_BYTES: u64 = 256 * 1024;
@@ -179,7 +179,7 @@ impl Export<'_> {
         let end = data.log().end();
         let ticket = data.commits().ticket_for_all(data.log());
         self.forward_until(|export| {
-            export.out.watch.writes.are_taken_up_to(end) && data.commits().fate(ticket) != Fate::Pending
+            export.out.watch.writes.are_taken_up_to(end) && data.commits().commit_status(ticket) != CommitStatus::Pending
         })?;
         // Keys can still expire or be evicted here. These deletions are not sent, because the target makes its own.
         self.out.watch.writes.follow_none();

@@ -13,7 +13,7 @@ use replication::{EntryKind, LogEntry};
 use scripting::LibrarySet;
 use session::ExclusiveAccess;
 use std::sync::atomic::Ordering::Relaxed;
-use store::{Fate, IndexProgress, Reprieve};
+use store::{CommitStatus, IndexProgress, EvictionPause};
 
 /// How often the keys that have arrived are counted.
 const COUNT_INTERVAL_MS: i64 = 100;
@@ -63,7 +63,7 @@ struct Import<'t> {
     applier: Box<dyn Applier + Send>,
     has_keys: bool,
     /// Set while the import has keys and this node cannot evict, so that a lack of memory fails the import, not clients' writes.
-    reprieve: Option<Reprieve<'t>>,
+    eviction_pause: Option<EvictionPause<'t>>,
     /// The end of the snapshot in the write log.
     snapshot_end: Option<u64>,
     /// The furthest progress since the snapshot ended, and the monotonic time at which it was reached.
@@ -90,7 +90,7 @@ impl JobContext<'_> {
             link,
             applier,
             has_keys: false,
-            reprieve: None,
+            eviction_pause: None,
             snapshot_end: None,
             progress: None,
             lagging: Vec::new(),
@@ -106,7 +106,7 @@ impl JobContext<'_> {
                 import.link.tell_failure(&self.job.failure().unwrap_or(failure));
             }
         }
-        let _reprieve = import.reprieve.take();
+        let _eviction_pause = import.eviction_pause.take();
         drop(import);
         self.conclude();
     }
@@ -226,7 +226,7 @@ impl Import<'_> {
         self.await_shard()?;
         // Stop shielding clients from the memory limit, because the imported keys cannot be freed until ownership is
         // decided.
-        self.reprieve = None;
+        self.eviction_pause = None;
         let has_stock_peer = !self.link.peer.is_balas;
         cluster.with(|machine, cx| machine.prepare_import(cx, &job.name, has_stock_peer));
         Ok(())
@@ -357,13 +357,13 @@ impl Import<'_> {
         let until_ms = clock::steady_ms() + timeout_ms;
         self.sync_aof(self.task.settings().syncs_each_write())?;
         loop {
-            let fate = ticket.map_or(Fate::Committed, |ticket| data.commits().fate(ticket));
-            if fate == Fate::Committed
+            let commit_status = ticket.map_or(CommitStatus::Committed, |ticket| data.commits().commit_status(ticket));
+            if commit_status == CommitStatus::Committed
                 && self.replicas_behind(offset).iter().all(|replica| self.lagging.contains(replica))
             {
                 return self.task.check();
             }
-            if fate == Fate::Unknown || clock::steady_ms() > until_ms {
+            if commit_status == CommitStatus::Unknown || clock::steady_ms() > until_ms {
                 return Err(Failure::Other(
                     "The replicas of the target have not confirmed the imported keys".to_owned(),
                 ));
@@ -407,7 +407,7 @@ impl Import<'_> {
         if !self.has_keys {
             return Ok(());
         }
-        self.reprieve = (!self.task.can_evict()).then(|| data.eviction().reprieve());
+        self.eviction_pause = (!self.task.can_evict()).then(|| data.eviction().eviction_pause());
         // Leave room to store a partially received command.
         self.task.require_room(self.link.input.len() as u64, self.link.peer.size)
     }
@@ -452,7 +452,7 @@ impl Import<'_> {
                 if let Err(failure) = task.require_room(0, peer.size) {
                     break Err(failure);
                 }
-                self.reprieve.get_or_insert_with(|| task.data.eviction().reprieve());
+                self.eviction_pause.get_or_insert_with(|| task.data.eviction().eviction_pause());
             }
             if step.is_none() {
                 step = Some(task.await_step()?);

@@ -9,7 +9,7 @@ use os::data_clock;
 use protocol::{SLOT_COUNT, Slot};
 use std::sync::atomic::Ordering::Relaxed;
 use store::Invalidations;
-use store::{AtLimit, import_overshoot_bytes};
+use store::{MemoryLimitAction, import_overshoot_bytes};
 
 /// The memory that a target keeps free if it cannot evict. It covers what a failed import cannot release: a single key
 /// can allocate a database's slots, and deleting the imported keys fills the backlog.
@@ -58,7 +58,7 @@ impl JobContext<'_> {
     pub(crate) fn can_evict(&self) -> bool {
         let settings = self.config.settings();
         let has_volatile_keys = || self.data.keyspace().dbs().iter().any(|db| db.expires() > 0);
-        AtLimit::of(self.data, &settings) == AtLimit::Evict
+        MemoryLimitAction::of(self.data, &settings) == MemoryLimitAction::Evict
             && (!settings.maxmemory_policy.is_volatile() || has_volatile_keys())
     }
 
@@ -70,7 +70,7 @@ impl JobContext<'_> {
         let is_volatile = settings.maxmemory_policy.is_volatile();
         // A new node has no volatile keys of its own, but can count on evicting the imported ones later.
         let brings_reserve = is_volatile
-            && AtLimit::of(self.data, &settings) == AtLimit::Evict
+            && MemoryLimitAction::of(self.data, &settings) == MemoryLimitAction::Evict
             && announced.volatile_bytes >= announced.bytes / 2;
         if announced.bytes == 0 || !has_limit || !(self.can_evict() || brings_reserve) {
             return Ok(());

@@ -8,7 +8,7 @@
 use protocol::lineage::{Lineage, Start, Term};
 use sentinel::{Address, RestartRules};
 use std::fmt;
-use store::Files;
+use store::StartupFiles;
 
 const FIRST_LINE: &str = "balas-record 1";
 const LAST_LINE: &str = "end";
@@ -84,23 +84,23 @@ pub(crate) struct RestartAssessment {
 
 impl RestartRecord {
     /// Assesses the loaded files against this record.
-    pub(crate) fn restart(&self, files: &Files, has_keys: bool) -> RestartAssessment {
+    pub(crate) fn restart(&self, files: &StartupFiles, has_keys: bool) -> RestartAssessment {
         let point = self.point_of(files);
         let mut lineage = Lineage { has_keys, ..self.lineage.clone() };
         match (files, &point) {
             // The AOF may have commands after its last offset annotation, so keep any later terms that could have
             // written them.
-            (Files::Aof { quiet: None, .. }, Some(point)) if lineage.find(&point.replid).is_some() => {
+            (StartupFiles::Aof { quiet: None, .. }, Some(point)) if lineage.find(&point.replid).is_some() => {
                 let newest = lineage.terms.last_mut().filter(|term| term.replid == point.replid);
                 if let Some(term) = newest {
                 term.end = point.end;
                 }
             }
             (_, Some(point)) => lineage.cut_at(point),
-            (Files::Aof { .. }, None) if has_keys => {}
+            (StartupFiles::Aof { .. }, None) if has_keys => {}
             (_, None) => lineage.terms.clear(),
         }
-        let is_aof = matches!(files, Files::Aof { .. });
+        let is_aof = matches!(files, StartupFiles::Aof { .. });
         if let Some(empty_at) = self.empty_at.as_ref().filter(|_| !has_keys && !is_aof)
             && point.as_ref().is_none_or(|point| self.is_before(point, empty_at))
         {
@@ -138,25 +138,25 @@ impl RestartRecord {
 
     /// Whether the RDB file of a node without persistence holds its latest dataset, because SAVE or BGSAVE had just
     /// written it.
-    pub(crate) fn is_last_dataset(&self, files: &Files) -> bool {
+    pub(crate) fn is_last_dataset(&self, files: &StartupFiles) -> bool {
         let is_newer_than_record = self.end == ShutdownKind::Open && self.point_of(files) != self.files_at;
         self.end == ShutdownKind::Saved || self.source.is_some() && (self.is_unchanged || is_newer_than_record)
     }
 
     /// Whether the AOF was truncated or edited after a crash. In other cases, the files' replication position reveals a
     /// change.
-    pub(crate) fn was_aof_changed(&self, files: &Files) -> bool {
-        self.end == ShutdownKind::Open && matches!(files, Files::Aof { is_damaged: true, .. })
+    pub(crate) fn was_aof_changed(&self, files: &StartupFiles) -> bool {
+        self.end == ShutdownKind::Open && matches!(files, StartupFiles::Aof { is_damaged: true, .. })
     }
 
     /// Returns the files' replication position. An RDB file contains none if offsets were not being tracked.
-    pub(crate) fn point_of(&self, files: &Files) -> Option<Term> {
+    pub(crate) fn point_of(&self, files: &StartupFiles) -> Option<Term> {
         match files {
-            Files::Missing => None,
-            Files::Dump { point } => {
+            StartupFiles::Missing => None,
+            StartupFiles::Dump { point } => {
                 point.clone().or(self.files_at.clone().filter(|point| point.end == 0 && !self.has_other_dump))
             }
-            Files::Aof { point, .. } => point.clone(),
+            StartupFiles::Aof { point, .. } => point.clone(),
         }
     }
 
@@ -286,16 +286,16 @@ mod tests {
         record
     }
 
-    fn dump(point: &str) -> Files {
-        Files::Dump { point: Term::parse(point) }
+    fn dump(point: &str) -> StartupFiles {
+        StartupFiles::Dump { point: Term::parse(point) }
     }
 
-    fn aof(point: &str, is_sealed: bool) -> Files {
-        Files::Aof { point: Term::parse(point), quiet: is_sealed.then_some(0..0), is_damaged: false }
+    fn aof(point: &str, is_sealed: bool) -> StartupFiles {
+        StartupFiles::Aof { point: Term::parse(point), quiet: is_sealed.then_some(0..0), is_damaged: false }
     }
 
     /// Returns the lineage that a master reports after this restart, with `n` as its new term.
-    fn reported(record: &RestartRecord, files: &Files, has_keys: bool) -> String {
+    fn reported(record: &RestartRecord, files: &StartupFiles, has_keys: bool) -> String {
         let RestartAssessment { mut lineage, is_provisional, .. } = record.restart(files, has_keys);
         lineage.push(Term { is_provisional, ..Term::new("n", 0) });
         lineage.to_string()
@@ -315,7 +315,7 @@ mod tests {
         for (lines, files, has_keys, expected) in [
             (crashed, dump("a:3"), true, "own 1 a:3,n:0?"),
             (crashed, dump("b:7"), true, "own 1 a:5,b:7,n:0?"),
-            (crashed, Files::Missing, false, "own 0 n:0?"),
+            (crashed, StartupFiles::Missing, false, "own 0 n:0?"),
             (crashed, aof("b:7", true), true, "own 1 a:5,b:7,n:0?"),
             (crashed, aof("a:5", false), true, "own 1 a:5,b:0,n:0?"),
             (crashed, aof("", false), true, "own 1 a:5,b:0,n:0"),
@@ -325,10 +325,10 @@ mod tests {
             (stopped, dump("b:9"), true, "own 1 a:5,b:9,n:0?"),
             (stopped, dump("b:8"), true, "replaced 1 a:5,b:8,n:0"),
             (stopped, aof("b:8", true), true, "replaced 1 a:5,b:8,n:0"),
-            (stopped, Files::Missing, false, "own 0 n:0?"),
+            (stopped, StartupFiles::Missing, false, "own 0 n:0?"),
             ("lineage own 1 a:0; files-at a:3; stopped unsaved", dump("a:3"), true, "unknown 1 a:3,n:0?"),
             (flushed, dump("a:0"), false, "own 0 a:5,b:8,n:0?"),
-            (flushed, Files::Missing, false, "own 0 a:5,b:8,n:0?"),
+            (flushed, StartupFiles::Missing, false, "own 0 a:5,b:8,n:0?"),
             (flushed, dump("b:9"), false, "own 0 a:5,b:9,n:0?"),
             ("lineage own 1 a:0,b:0; files-at a:0", dump(""), true, "own 1 a:0,n:0?"),
             ("lineage own 0 a:0?", aof("", false), true, "own 1 a:0?,n:0?"),

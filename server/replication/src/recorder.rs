@@ -17,7 +17,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use store::Files;
+use store::StartupFiles;
 use threads::{Bell, ExclusiveProof};
 
 /// How long after a provisional term's first write a replica can still object.
@@ -214,7 +214,7 @@ impl Replication {
     /// Gives the dataset its lineage. `is_marked`: the files had the restore marker.
     ///
     /// Requires: the dataset is loaded, and no command has used it.
-    pub fn note_start(&self, proof: ExclusiveProof<'_>, files: &Files, is_marked: bool) {
+    pub fn note_start(&self, proof: ExclusiveProof<'_>, files: &StartupFiles, is_marked: bool) {
         let last = &self.recorder.last;
         let settings = self.settings();
         let has_data = self.has_data();
@@ -232,17 +232,17 @@ impl Replication {
         self.recorder.has_intact_files.store(is_intact || is_restored, Ordering::Relaxed);
         // If the node crashed before recording its promotion, the AOF may contain writes from an unrecorded term.
         let was_replica = last.source.is_some() && last.promoted_at == 0;
-        if was_replica && !self.is_replica() && matches!(files, Files::Aof { quiet: None, .. }) {
+        if was_replica && !self.is_replica() && matches!(files, StartupFiles::Aof { quiet: None, .. }) {
             restart.lineage.push(Term::new(random::hex(40), 0));
         }
         let point =
-            last.point_of(files).filter(|_| !is_replaced || !matches!(files, Files::Dump { point: None }));
+            last.point_of(files).filter(|_| !is_replaced || !matches!(files, StartupFiles::Dump { point: None }));
         let is_known = point.as_ref().is_some_and(|point| last.lineage.find(&point.replid).is_some());
         let empty_at = last.empty_at.clone().filter(|point| restart.lineage.terms.last() == Some(point));
         let may_lack_data = restart.is_provisional && !restart.is_complete;
         self.data.begin_lineage(proof, restart.lineage, restart.is_provisional);
         self.note_marker(is_marked);
-        if let Files::Dump { .. } = files {
+        if let StartupFiles::Dump { .. } = files {
             self.disk.saves().set_dump_point(point.unwrap_or_else(|| self.data.history().uncounted_point()));
         }
         let mut target = self.target.lock();
@@ -280,15 +280,15 @@ impl Replication {
         notes.loaded_ms = Some(clock::steady_ms());
         // Without a record, only the files can show that there has been data.
         let has_past = match files {
-            Files::Missing => false,
-            Files::Dump { point } => point.is_some() && !last.lineage.is_blank,
-            Files::Aof { .. } => {
+            StartupFiles::Missing => false,
+            StartupFiles::Dump { point } => point.is_some() && !last.lineage.is_blank,
+            StartupFiles::Aof { .. } => {
                 notes.blank_until.is_some() && !has_data && disk::has_data(&settings.dbfilename)
             }
         };
         notes.blank_until.take_if(|_| has_data || has_past);
         notes.empty = empty_at.map(|point| (point, changes));
-        if let Files::Aof { quiet, .. } = files {
+        if let StartupFiles::Aof { quiet, .. } = files {
             notes.quiet.clone_from(quiet);
         }
     }

@@ -12,7 +12,7 @@ pub fn exceeds(bytes: u64, limit_bytes: u64) -> bool {
 
 /// What a node does when its memory reaches the limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum AtLimit {
+pub enum MemoryLimitAction {
     Evict,
     /// Commands that need memory fail.
     #[default]
@@ -21,24 +21,24 @@ pub enum AtLimit {
     Exempt,
 }
 
-impl AtLimit {
-    pub fn of(data: &Dataset, settings: &Settings) -> AtLimit {
-        AtLimit::decide(settings, data.is_replica(), data.loading.is_alone())
+impl MemoryLimitAction {
+    pub fn of(data: &Dataset, settings: &Settings) -> MemoryLimitAction {
+        MemoryLimitAction::decide(settings, data.is_replica(), data.loading.is_alone())
     }
 
-    fn decide(settings: &Settings, is_replica: bool, is_loading: bool) -> AtLimit {
+    fn decide(settings: &Settings, is_replica: bool, is_loading: bool) -> MemoryLimitAction {
         if is_loading || is_replica && settings.replica_ignore_maxmemory {
-            AtLimit::Exempt
+            MemoryLimitAction::Exempt
         } else if settings.maxmemory_policy == Policy::NoEviction || settings.import_mode && !is_replica {
-            AtLimit::Refuse
+            MemoryLimitAction::Refuse
         } else {
-            AtLimit::Evict
+            MemoryLimitAction::Evict
         }
     }
 }
 
 impl Dataset {
-    /// Returns the memory at which [`AtLimit`] applies, or 0. It is above `maxmemory` while a restore is running.
+    /// Returns the memory at which [`MemoryLimitAction`] applies, or 0. It is above `maxmemory` while a restore is running.
     pub(crate) fn limit_bytes(&self, settings: &Settings) -> u64 {
         match settings.maxmemory_bytes {
             0 => 0,
@@ -62,7 +62,7 @@ pub fn import_overshoot_bytes(settings: &Settings) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::AtLimit::{Evict, Exempt, Refuse};
+    use super::MemoryLimitAction::{Evict, Exempt, Refuse};
     use super::*;
 
     #[test]
@@ -78,7 +78,7 @@ mod tests {
             for (ignores_limit, on_replica) in [(false, on_replica_with_limit), (true, Exempt)] {
                 settings.replica_ignore_maxmemory = ignores_limit;
                 let by_role = |is_loading| {
-                    [false, true].map(|is_replica| AtLimit::decide(&settings, is_replica, is_loading))
+                    [false, true].map(|is_replica| MemoryLimitAction::decide(&settings, is_replica, is_loading))
                 };
                 assert_eq!(by_role(false), [on_master, on_replica]);
                 assert_eq!(by_role(true), [Exempt; 2]);

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Instant;
 
 /// A slow run of a script or function.
-pub struct SlowRun {
+pub struct SlowScript {
     /// The SHA1 of a script or the name of a function.
     name: String,
     /// True for EVAL and EVALSHA, false for FCALL.
@@ -25,17 +25,17 @@ pub struct SlowRun {
     started: Instant,
 }
 
-impl SlowRun {
+impl SlowScript {
     reader!(name: &str);
     reader!(is_eval: bool);
     reader!(argv: &ArgVec);
     reader!(started: Instant);
 
-    pub fn new(name: String, is_eval: bool, from_master: bool, argv: ArgVec, started: Instant) -> SlowRun {
-        SlowRun { name, is_eval, from_master, wrote: false.into(), killed: false.into(), argv, started }
+    pub fn new(name: String, is_eval: bool, from_master: bool, argv: ArgVec, started: Instant) -> SlowScript {
+        SlowScript { name, is_eval, from_master, wrote: false.into(), killed: false.into(), argv, started }
     }
 
-    /// Records that the script has written, after which [`Busy::kill`] refuses to kill it.
+    /// Records that the script has written, after which [`SlowScripts::kill`] refuses to kill it.
     pub fn note_write(&self) {
         self.wrote.store(true, Ordering::Relaxed);
     }
@@ -46,26 +46,26 @@ impl SlowRun {
 }
 
 #[derive(Default)]
-pub struct Busy {
+pub struct SlowScripts {
     count: AtomicUsize,
-    runs: Mutex<Vec<Arc<SlowRun>>>,
+    runs: Mutex<Vec<Arc<SlowScript>>>,
     /// The process is about to end without saving: all scripts must stop and log nothing.
     ending: AtomicBool,
 }
 
-impl Busy {
+impl SlowScripts {
     #[inline]
     pub fn is_any(&self) -> bool {
         self.count.load(Ordering::Relaxed) > 0
     }
 
-    pub fn register(&self, run: Arc<SlowRun>) {
+    pub fn register(&self, run: Arc<SlowScript>) {
         let mut runs = self.runs.lock();
         runs.push(run);
         self.count.store(runs.len(), Ordering::Relaxed);
     }
 
-    pub fn unregister(&self, run: &Arc<SlowRun>) {
+    pub fn unregister(&self, run: &Arc<SlowScript>) {
         let mut runs = self.runs.lock();
         runs.retain(|other| !Arc::ptr_eq(other, run));
         self.count.store(runs.len(), Ordering::Relaxed);
@@ -81,7 +81,7 @@ impl Busy {
     }
 
     /// Returns the run that started first.
-    pub fn oldest(&self) -> Option<Arc<SlowRun>> {
+    pub fn oldest(&self) -> Option<Arc<SlowScript>> {
         self.runs.lock().iter().min_by_key(|run| run.started).cloned()
     }
 

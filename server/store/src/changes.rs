@@ -60,7 +60,7 @@ impl Dataset {
                 self.watches.touch(side, key);
                 }
                 for (key, _) in side.blocked.iter() {
-                self.tell_waiters(side, db, key);
+                self.notify_waiters(side, db, key);
                 }
                 for key in side.tracked.keys().map(Box::<[u8]>::from).collect::<Vec<_>>() {
                     self.tracking.changed(slot, &key, false, &mut effects.tracked);

@@ -20,7 +20,7 @@ pub const EVERYTHING: u64 = u64::MAX;
 
 /// Whether the writes of a ticket are committed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fate {
+pub enum CommitStatus {
     Committed,
     Pending,
     /// The writes may survive or be lost.
@@ -125,7 +125,7 @@ impl Commits {
     pub fn ticket(&self, term: u32, offset: u64, confirms_write: bool) -> Ticket {
         debug_assert!(term <= self.term.load(SeqCst), "a ticket is of a term that has not begun");
         let ticket = Ticket { offset, term, confirms_write };
-        if self.fate(ticket) == Fate::Committed { Ticket::default() } else { ticket }
+        if self.commit_status(ticket) == CommitStatus::Committed { Ticket::default() } else { ticket }
     }
 
     /// Returns the ticket for output that may depend on any write so far.
@@ -135,17 +135,17 @@ impl Commits {
     }
 
     #[inline]
-    pub fn fate(&self, ticket: Ticket) -> Fate {
+    pub fn commit_status(&self, ticket: Ticket) -> CommitStatus {
         if ticket.term != self.term.load(SeqCst) {
             let (term, committed) = *self.ended.lock();
             let is_committed = ticket.is_none() || ticket.term == term && ticket.offset <= committed;
-            return if is_committed { Fate::Committed } else { Fate::Unknown };
+            return if is_committed { CommitStatus::Committed } else { CommitStatus::Unknown };
         }
         let reached = if ticket.confirms_write { &self.replicated } else { &self.committed };
         match () {
-            () if ticket.offset <= reached.load(SeqCst) => Fate::Committed,
-            () if ticket.confirms_write && self.lacks_replicas() => Fate::Unknown,
-            () => Fate::Pending,
+            () if ticket.offset <= reached.load(SeqCst) => CommitStatus::Committed,
+            () if ticket.confirms_write && self.lacks_replicas() => CommitStatus::Unknown,
+            () => CommitStatus::Pending,
         }
     }
 

@@ -4,7 +4,7 @@
 //! pass, each evicted key adds to a *debt*: a number of allocations that the pass must visit. Commands help when the
 //! debt grows large.
 
-use crate::memory_policy::{Help, Pace, URGENT_PERCENT};
+use crate::memory_policy::{DefragAssist, DefragPace, URGENT_PERCENT};
 use config::Settings;
 use crossbeam_utils::CachePadded;
 use keyspace::Keyspace;
@@ -25,7 +25,7 @@ pub struct Defrag {
     pass: Mutex<Option<Pass>>,
     /// 0 while no pass runs. Each command reads it.
     cpu_percent: CachePadded<AtomicU32>,
-    help: Mutex<Help>,
+    help: Mutex<DefragAssist>,
     debt: AtomicUsize,
     /// The number of evicted keys when the debt was last raised.
     evicted_keys: AtomicU64,
@@ -53,7 +53,7 @@ pub struct DefragFigures {
 
 impl Defrag {
     /// Begins a pass, or changes the pace of the running one. `evicted_keys` is the total that INFO reports.
-    pub fn run(&self, Pace { cpu_percent, help }: Pace, evicted_keys: u64) {
+    pub fn run(&self, DefragPace { cpu_percent, help }: DefragPace, evicted_keys: u64) {
         *self.help.lock() = help;
         if self.cpu_percent() == 0 {
             *self.pass.lock() = Some(Pass::default());

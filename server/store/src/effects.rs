@@ -88,7 +88,7 @@ pub struct Effects {
     /// The search indexes that are lagging behind these changes. The client waits for them to catch up.
     pub(crate) lagging: Vec<std::sync::Weak<crate::LiveIndex>>,
     /// The user charged for indexing the changes.
-    pub(crate) payer: crate::indexes::Payer,
+    pub(crate) payer: crate::indexes::ChargedUser,
     /// The changes may be copies of older keys: they come from another node, or from RESTORE.
     pub(crate) is_copying: bool,
     /// The changes come from a master or a migration, which never wait for an index.

@@ -3,7 +3,7 @@
 use crate::effects::Effects;
 use crate::removed::RemovalReason;
 use crate::tracking::Invalidations;
-use crate::{AtLimit, Dataset, headroom, import_overshoot_bytes};
+use crate::{MemoryLimitAction, Dataset, headroom, import_overshoot_bytes};
 use config::Settings;
 use crossbeam_utils::CachePadded;
 use keyspace::access::{self, LfuKnobs};
@@ -21,12 +21,12 @@ use threads::sync::io_thread_index;
 pub struct AccessClock {
     now_ms: i64,
     lru: u32,
-    counting: Counting,
+    counting: AccessMetric,
 }
 
 /// What the access bits record, by `maxmemory-policy`.
 #[derive(Clone, Copy, Debug)]
-enum Counting {
+enum AccessMetric {
     LastUse,
     LastChange,
     Frequency(LfuKnobs),
@@ -35,9 +35,9 @@ enum Counting {
 impl AccessClock {
     pub fn new(settings: &Settings, now_ms: i64) -> AccessClock {
         let counting = match settings.maxmemory_policy {
-            policy if policy.is_lfu() => Counting::Frequency(settings.lfu_knobs()),
-            policy if policy.is_lrm() => Counting::LastChange,
-            _ => Counting::LastUse,
+            policy if policy.is_lfu() => AccessMetric::Frequency(settings.lfu_knobs()),
+            policy if policy.is_lrm() => AccessMetric::LastChange,
+            _ => AccessMetric::LastUse,
         };
         AccessClock { now_ms, lru: access::lru(now_ms), counting }
     }
@@ -45,15 +45,15 @@ impl AccessClock {
     /// Like [`AccessClock::touched`], for a key that is only read.
     #[inline]
     pub fn read(&self, before: u32, rng: &mut fastrand::Rng) -> u32 {
-        if let Counting::LastChange = self.counting { before } else { self.touched(before, rng) }
+        if let AccessMetric::LastChange = self.counting { before } else { self.touched(before, rng) }
     }
 
     /// Returns the new access bits of a key that is used now and had the bits `before`.
     #[inline]
     pub(crate) fn touched(&self, before: u32, rng: &mut fastrand::Rng) -> u32 {
         match self.counting {
-            Counting::LastUse | Counting::LastChange => self.lru,
-            Counting::Frequency(knobs) => access::lfu_touch(before, self.now_ms, knobs, rng),
+            AccessMetric::LastUse | AccessMetric::LastChange => self.lru,
+            AccessMetric::Frequency(knobs) => access::lfu_touch(before, self.now_ms, knobs, rng),
         }
     }
 
@@ -61,8 +61,8 @@ impl AccessClock {
     #[inline]
     pub(crate) fn created(&self) -> u32 {
         match self.counting {
-            Counting::LastUse | Counting::LastChange => self.lru,
-            Counting::Frequency(_) => access::lfu_new(self.now_ms),
+            AccessMetric::LastUse | AccessMetric::LastChange => self.lru,
+            AccessMetric::Frequency(_) => access::lfu_new(self.now_ms),
         }
     }
 }
@@ -85,15 +85,15 @@ pub struct Eviction {
     exceeded_since: AtomicI64,
     /// Microseconds over the limit before `exceeded_since`.
     exceeded_micros: AtomicU64,
-    reprieves: AtomicU64,
+    pauses: AtomicU64,
 }
 
 /// Suspends eviction and OOM errors until dropped. Used by a migration, which frees its own keys if memory is short.
-pub struct Reprieve<'e>(&'e Eviction);
+pub struct EvictionPause<'e>(&'e Eviction);
 
-impl Drop for Reprieve<'_> {
+impl Drop for EvictionPause<'_> {
     fn drop(&mut self) {
-        self.0.reprieves.fetch_sub(1, Relaxed);
+        self.0.pauses.fetch_sub(1, Relaxed);
     }
 }
 
@@ -109,13 +109,13 @@ impl Eviction {
             is_unfinished: AtomicBool::new(false),
             exceeded_since: AtomicI64::new(0),
             exceeded_micros: AtomicU64::new(0),
-            reprieves: AtomicU64::new(0),
+            pauses: AtomicU64::new(0),
         }
     }
 
-    pub fn reprieve(&self) -> Reprieve<'_> {
-        self.reprieves.fetch_add(1, Relaxed);
-        Reprieve(self)
+    pub fn eviction_pause(&self) -> EvictionPause<'_> {
+        self.pauses.fetch_add(1, Relaxed);
+        EvictionPause(self)
     }
 
     /// Whether eviction must continue even without commands, because `maxmemory` was lowered or a command's eviction
@@ -182,16 +182,16 @@ enum EvictResult {
     Failed,
 }
 
-/// Returns the current action at the memory limit. A write pause or a live [`Reprieve`] suspends both eviction and OOM
+/// Returns the current action at the memory limit. A write pause or a live [`EvictionPause`] suspends both eviction and OOM
 /// errors.
-fn at_limit_now(data: &Dataset, settings: &Settings) -> AtLimit {
-    let is_postponed = data.are_writes_paused() || data.eviction.reprieves.load(Relaxed) > 0;
-    if is_postponed { AtLimit::Exempt } else { AtLimit::of(data, settings) }
+fn at_limit_now(data: &Dataset, settings: &Settings) -> MemoryLimitAction {
+    let is_postponed = data.are_writes_paused() || data.eviction.pauses.load(Relaxed) > 0;
+    if is_postponed { MemoryLimitAction::Exempt } else { MemoryLimitAction::of(data, settings) }
 }
 
 /// Whether memory is over the limit, and commands that need more must fail.
 pub fn is_full(data: &Dataset, settings: &Settings) -> bool {
-    at_limit_now(data, settings) == AtLimit::Refuse
+    at_limit_now(data, settings) == MemoryLimitAction::Refuse
         && crate::exceeds(data.certainly_counted_bytes(), data.limit_bytes(settings))
 }
 
@@ -218,7 +218,7 @@ pub(crate) fn make_room(
         return true;
     }
     let at_limit = at_limit_now(data, settings);
-    if at_limit == AtLimit::Exempt {
+    if at_limit == MemoryLimitAction::Exempt {
         return true;
     }
     let room = free(data, settings, at_limit, now_ms, changes);
@@ -234,7 +234,7 @@ pub(crate) fn make_room(
 fn free(
     data: &Dataset,
     settings: &Settings,
-    at_limit: AtLimit,
+    at_limit: MemoryLimitAction,
     now_ms: i64,
     changes: &mut Invalidations,
 ) -> EvictResult {
@@ -249,7 +249,7 @@ fn free(
     if await_flush(data, started, slice) {
         return if excess_bytes() == 0 { EvictResult::Enough } else { EvictResult::InProgress };
     }
-    if at_limit == AtLimit::Refuse {
+    if at_limit == MemoryLimitAction::Refuse {
         return EvictResult::Failed;
     }
     data.limits.note_eviction(wanted_bytes);
@@ -276,7 +276,7 @@ pub(crate) fn evict_down_to(
     now_ms: i64,
     changes: &mut Invalidations,
 ) {
-    if at_limit_now(data, settings) == AtLimit::Evict && !crate::lazyfree::is_flushing() {
+    if at_limit_now(data, settings) == MemoryLimitAction::Evict && !crate::lazyfree::is_flushing() {
         let excess_bytes = || data.counted_bytes().saturating_sub(limit_bytes);
         data.limits.note_eviction(excess_bytes());
         evict(data, settings, excess_bytes, now_ms, os::clock::monotonic(), changes);

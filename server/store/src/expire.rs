@@ -31,25 +31,25 @@ pub(crate) const BACKLOG_PERCENT: usize = 10;
 const STEP_FIELDS: usize = 256;
 
 /// A key with its database.
-pub(crate) type NotedKey = (usize, Box<[u8]>);
+pub(crate) type DbKey = (usize, Box<[u8]>);
 
 /// The positions at which the expire cycles resume.
-pub struct Cycles {
+pub struct ExpireCycles {
     keys: ExpireCycle,
     /// The databases that had a backlog of expired keys at the end of their last visit.
     behind: BTreeSet<usize>,
-    own: Option<NotedKey>,
+    own: Option<DbKey>,
 }
 
-impl Cycles {
-    pub fn new(seed: u64) -> Cycles {
-        Cycles { keys: ExpireCycle::new(seed), behind: BTreeSet::new(), own: None }
+impl ExpireCycles {
+    pub fn new(seed: u64) -> ExpireCycles {
+        ExpireCycles { keys: ExpireCycle::new(seed), behind: BTreeSet::new(), own: None }
     }
 }
 
 /// The result of one run of the expire cycles.
 #[derive(Default)]
-pub struct Turn {
+pub struct ExpireResult {
     pub expired_keys: u64,
     /// Time ran out before the backlog was cleared.
     pub is_behind: bool,
@@ -57,7 +57,7 @@ pub struct Turn {
 
 /// Why a run of steps has ended.
 #[derive(PartialEq)]
-pub(crate) enum End {
+pub(crate) enum CycleStopReason {
     /// At most the tolerated share of the checked keys had expired. Other keys were not checked.
     FewExpired,
     /// There is a backlog, but the budget is used up.
@@ -73,7 +73,7 @@ fn run_while_useful(
     effort: usize,
     is_enough: impl Fn(usize, usize) -> bool,
     mut step: impl FnMut() -> Option<Step>,
-) -> End {
+) -> CycleStopReason {
     let mut steps = 0;
     let mut met = 0;
     let mut expired = 0;
@@ -81,20 +81,20 @@ fn run_while_useful(
         (steps, met, expired) = (steps + 1, met + step.met, expired + step.expired);
         let are_at_most = |percent: usize| expired * 100 <= met * percent;
         if !budget.allows_step() {
-            return if are_at_most(BACKLOG_PERCENT) { End::Done } else { End::Behind };
+            return if are_at_most(BACKLOG_PERCENT) { CycleStopReason::Done } else { CycleStopReason::Behind };
         }
         if step.is_new_lap && met > 0 {
-            return End::Done;
+            return CycleStopReason::Done;
         }
         if is_enough(steps, met) && are_at_most(BACKLOG_PERCENT + 1 - effort) {
-            return End::FewExpired;
+            return CycleStopReason::FewExpired;
         }
     }
-    End::Done
+    CycleStopReason::Done
 }
 
 /// Like [`run_while_useful`], for steps that scan all keys sequentially.
-pub(crate) fn continue_round(budget: &TimeBudget, effort: usize, step: impl FnMut() -> Option<Step>) -> End {
+pub(crate) fn continue_round(budget: &TimeBudget, effort: usize, step: impl FnMut() -> Option<Step>) -> CycleStopReason {
     run_while_useful(budget, effort, |_, met| met >= SAMPLE_KEYS, step)
 }
 
@@ -139,7 +139,7 @@ impl Dataset {
     }
 
     /// Runs the cycles for keys, hash fields and a writable replica's local TTLs, each for up to `length`.
-    pub fn expire(&self, cycles: &mut Cycles, length: Duration) -> Turn {
+    pub fn expire(&self, cycles: &mut ExpireCycles, length: Duration) -> ExpireResult {
         // Start the budget after waiting for the gate. Otherwise back-to-back exclusive scripts could consume all of
         // it.
         let keys = if self.may_expire(&self.gate.enter_background()) {
@@ -149,7 +149,7 @@ impl Dataset {
                 &TimeBudget::starting_now(length, self.gate.threads()),
             )
         } else {
-            Turn::default()
+            ExpireResult::default()
         };
         let are_fields_behind = self.expire_fields(data_clock::now_ms(), length);
         self.expiry_backlog.set(cycles.behind.iter().copied().filter(|_| keys.is_behind), are_fields_behind);
@@ -158,19 +158,19 @@ impl Dataset {
             data_clock::now_ms(),
             &TimeBudget::starting_now(length, self.gate.threads()),
         );
-        Turn {
+        ExpireResult {
             expired_keys: keys.expired_keys + own.expired_keys,
             is_behind: keys.is_behind || are_fields_behind || own.is_behind,
         }
     }
 
     /// Runs the cycle for keys in each database.
-    fn expire_keys(&self, cycles: &mut Cycles, now_ms: i64, budget: &TimeBudget) -> Turn {
+    fn expire_keys(&self, cycles: &mut ExpireCycles, now_ms: i64, budget: &TimeBudget) -> ExpireResult {
         let mut sample = ExpirySample::default();
         for db in cycles.keys.databases(&self.keyspace).take_while(|_| !budget.is_used_up()) {
             match self.expire_in(db, &mut cycles.keys, now_ms, budget, &mut sample) {
-                End::Behind => cycles.behind.insert(db.index()),
-                End::FewExpired | End::Done => cycles.behind.remove(&db.index()),
+                CycleStopReason::Behind => cycles.behind.insert(db.index()),
+                CycleStopReason::FewExpired | CycleStopReason::Done => cycles.behind.remove(&db.index()),
             };
         }
         let took = budget.used();
@@ -179,7 +179,7 @@ impl Dataset {
         let threshold_ms = self.config.settings().latency_monitor_threshold_ms;
         self.stats.latency.note(threshold_ms, Event::ExpireCycle, took.as_micros() as u64);
         cycles.behind.retain(|&db| has_expiries(db));
-        Turn { expired_keys: sample.expired() as u64, is_behind: !cycles.behind.is_empty() }
+        ExpireResult { expired_keys: sample.expired() as u64, is_behind: !cycles.behind.is_empty() }
     }
 
     fn expire_in(
@@ -189,7 +189,7 @@ impl Dataset {
         now_ms: i64,
         budget: &TimeBudget,
         sample: &mut ExpirySample,
-    ) -> End {
+    ) -> CycleStopReason {
         let effects = &mut Effects::default();
         let mut step = |is_probe: bool| {
             let step = self.expiry_step(now_ms, |now_ms| {
@@ -206,7 +206,7 @@ impl Dataset {
         let effort = self.config.settings().active_expire_effort;
         match continue_round(budget, effort, || step(false)) {
             // The scan found mostly live keys here, but with hash tags, other slots can be full of expired ones.
-            End::FewExpired => {
+            CycleStopReason::FewExpired => {
                 run_while_useful(budget, effort, |steps, _| steps >= SAMPLE_PROBES, || step(true))
             }
             end => end,

@@ -2,7 +2,7 @@
 
 use crate::Dataset;
 use crate::effects::Effects;
-use crate::expire::{NotedKey, STEP, Turn};
+use crate::expire::{DbKey, STEP, ExpireResult};
 use keyspace::expire::StreamCycle;
 use keyspace::table::Item;
 use keyspace::{Db, Entry};
@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Keys in the order of their [`first_deadline_ms`]. A key that is queued too early is queued again.
-type Queue = BTreeSet<(i64, NotedKey)>;
+type Queue = BTreeSet<(i64, DbKey)>;
 
 /// Returns the earliest deadline of a key and its fields, if it has passed.
 fn first_deadline_ms(entry: &Entry, now_ms: i64) -> Option<i64> {
@@ -30,7 +30,7 @@ impl Dataset {
     /// steps, so that the node stays responsive. The turn is behind if some remain because writes are paused.
     ///
     /// Requires: no running command has a time before `now_ms`.
-    pub fn expire_all(&self, now_ms: i64) -> Turn {
+    pub fn expire_all(&self, now_ms: i64) -> ExpireResult {
         let effects = &mut Effects::default();
         let is_complete = if self.is_replica() {
             let queue = self.own_expiries.all().into_iter().map(|key| (i64::MIN, key)).collect();
@@ -39,7 +39,7 @@ impl Dataset {
             self.expire_in_order(self.find_expired(now_ms), now_ms, effects, || self.may_expire_now())
         };
         self.expire_idmp_records(&mut StreamCycle::default(), now_ms, Duration::MAX);
-        Turn { expired_keys: effects.expired, is_behind: !is_complete }
+        ExpireResult { expired_keys: effects.expired, is_behind: !is_complete }
     }
 
     fn find_expired(&self, now_ms: i64) -> Queue {

@@ -333,7 +333,7 @@ impl Position {
 
 /// The data files loaded at startup. `point` is a lower bound on their replication position.
 #[derive(Debug)]
-pub enum Files {
+pub enum StartupFiles {
     Missing,
     Dump {
         point: Option<Term>,

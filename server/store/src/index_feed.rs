@@ -4,7 +4,7 @@
 //! *stale*: only their names are recorded, and their values are read once the queue has room.
 
 use crate::effects::{ChangeKind, Effects};
-use crate::indexes::{BEHIND_BYTES, GARBAGE, GROWTH, LiveIndex, Payer, Scan, ScanPosition, stale_mark};
+use crate::indexes::{BEHIND_BYTES, GARBAGE, GROWTH, LiveIndex, ChargedUser, ScanReason, ScanPosition, stale_mark};
 use crate::{Dataset, evict};
 use keyspace::table::Item;
 use keyspace::types::hash::HashValue;
@@ -32,7 +32,7 @@ const LAG_MIN_BYTES: u64 = 4 << 20;
 
 /// How a thread that reads keys for an index excludes concurrent flushes and loads.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Access {
+pub enum IndexAccess {
     /// The thread holds no lock, and takes the gate's background lock for each step.
     Background,
     /// The thread runs a command with exclusive access, and has unlocked its slots.
@@ -42,16 +42,16 @@ pub enum Access {
     Transaction { mark: u64 },
 }
 
-impl Access {
+impl IndexAccess {
     /// Whether the index may have an old state of a key, although it has [caught up](Dataset::catch_up).
     pub fn has_skipped(self, index: &LiveIndex, key: &[u8]) -> bool {
-        matches!(self, Access::Transaction { .. }) && index.is_stale(key)
+        matches!(self, IndexAccess::Transaction { .. }) && index.is_stale(key)
     }
 }
 
 /// The fields that a search needs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Fields {
+pub enum RequiredFields {
     All,
     /// See [`LiveIndex::old_fields`].
     Old,
@@ -101,7 +101,7 @@ impl Dataset {
                     && definition.extends(&earlier.definition)
                     && earlier.scan.lock().is_none()
             });
-            if is_loading { Some(Scan::Again) } else { (has_keys && !skips).then_some(Scan::New) }
+            if is_loading { Some(ScanReason::Again) } else { (has_keys && !skips).then_some(ScanReason::New) }
         })
     }
 
@@ -210,7 +210,7 @@ impl Dataset {
         key: &[u8],
         entry: Option<&Entry>,
         now_ms: i64,
-        payer: Payer,
+        payer: ChargedUser,
     ) -> Option<usize> {
         let definition = &index.schema.load();
         let extract =
@@ -225,8 +225,8 @@ impl Dataset {
     }
 
     /// Runs `work` while no flush or load can begin. Returns `None` after a short wait if the dataset is being loaded.
-    pub fn beside_commands<R>(&self, access: Access, work: impl FnOnce() -> R) -> Option<R> {
-        let no_exclusive = (access == Access::Background).then(|| self.gate.enter_background());
+    pub fn beside_commands<R>(&self, access: IndexAccess, work: impl FnOnce() -> R) -> Option<R> {
+        let no_exclusive = (access == IndexAccess::Background).then(|| self.gate.enter_background());
         if no_exclusive.is_some() && self.loading.is_alone() {
             drop(no_exclusive);
             std::thread::sleep(PATIENCE);
@@ -241,7 +241,7 @@ impl Dataset {
     }
 
     /// Queues some existing keys, or one that has expired by `now_ms`. Returns false if there was nothing to do.
-    pub fn feed_index(&self, index: &LiveIndex, access: Access, now_ms: i64) -> bool {
+    pub fn feed_index(&self, index: &LiveIndex, access: IndexAccess, now_ms: i64) -> bool {
         if index.scan.lock().is_some() {
             self.beside_commands(access, || self.scan_step(index, now_ms));
             return true;
@@ -256,7 +256,7 @@ impl Dataset {
             return false;
         }
         let from = index.stale_cursor.load(Relaxed);
-        let last = self.feed_stale(index, Access::Background, (from, u64::MAX), &|_| true);
+        let last = self.feed_stale(index, IndexAccess::Background, (from, u64::MAX), &|_| true);
         index.stale_cursor.store(last.map_or(0, |slot| slot + 1), Relaxed);
         true
     }
@@ -266,7 +266,7 @@ impl Dataset {
     fn feed_stale(
         &self,
         index: &LiveIndex,
-        access: Access,
+        access: IndexAccess,
         (from, mark): (usize, u64),
         is_wanted: &dyn Fn(Slot) -> bool,
     ) -> Option<usize> {
@@ -280,18 +280,18 @@ impl Dataset {
                 let Some((slot, key)) = first(from).filter(|_| bytes < STEP_BYTES) else { break };
                 from = slot.index();
                 let Some(guard) = self.lock_indexed(slot) else { break };
-                bytes += self.queue_key(index, &key, guard.get(&key), now_ms, Payer::default()).unwrap_or(0);
+                bytes += self.queue_key(index, &key, guard.get(&key), now_ms, ChargedUser::default()).unwrap_or(0);
             }
         });
         Some(from)
     }
 
-    fn feed_expired(&self, index: &LiveIndex, access: Access, now_ms: i64) -> bool {
+    fn feed_expired(&self, index: &LiveIndex, access: IndexAccess, now_ms: i64) -> bool {
         let expired = index.queue.lock().first_expiry().filter(|(at_ms, _)| *at_ms <= now_ms);
         let Some((_, key)) = expired else { return false };
         self.beside_commands(access, || {
             let slot = self.lock_indexed(Slot::of(&key))?;
-            self.queue_key(index, &key, slot.get(&key), now_ms.max(data_clock::now_ms()), Payer::default());
+            self.queue_key(index, &key, slot.get(&key), now_ms.max(data_clock::now_ms()), ChargedUser::default());
             Some(())
         });
         true
@@ -325,7 +325,7 @@ impl Dataset {
                 for index in set.covering(entry.key()).filter(goes_along).map(Arc::as_ref).chain(own) {
                     if with_source(&index.definition, entry, now_ms, |_| ()).is_some() {
                         bytes += self
-                            .queue_key(index, entry.key(), Some(entry), now_ms, Payer::default())
+                            .queue_key(index, entry.key(), Some(entry), now_ms, ChargedUser::default())
                             .unwrap_or(0);
                     }
                 }
@@ -341,8 +341,8 @@ impl Dataset {
 
     /// Whether a search would first need stale or unscanned keys to be indexed. `mark` is the [`stale_mark`] at its
     /// arrival. On a master, a new index's scan does not count, because it blocks no replication stream.
-    pub fn has_backlog_for(&self, index: &LiveIndex, fields: Fields, mark: u64) -> bool {
-        let needs_scan = fields == Fields::All && (self.is_replica() || !index.is_new);
+    pub fn has_backlog_for(&self, index: &LiveIndex, fields: RequiredFields, mark: u64) -> bool {
+        let needs_scan = fields == RequiredFields::All && (self.is_replica() || !index.is_new);
         needs_scan && index.scan.lock().is_some() && !self.lacks_memory_for(index)
             || index.queue.lock().first_stale(0, mark, &|_| true).is_some()
     }
@@ -352,8 +352,8 @@ impl Dataset {
     pub fn catch_up(
         &self,
         index: &LiveIndex,
-        fields: Fields,
-        access: Access,
+        fields: RequiredFields,
+        access: IndexAccess,
         is_late: &dyn Fn() -> bool,
     ) -> Option<u64> {
         self.catch_up_in(index, fields, &|slot| !self.keyspace.dbs()[0].is_hidden(slot), access, is_late)
@@ -363,15 +363,15 @@ impl Dataset {
     pub fn catch_up_in(
         &self,
         index: &LiveIndex,
-        fields: Fields,
+        fields: RequiredFields,
         is_wanted: &dyn Fn(Slot) -> bool,
-        access: Access,
+        access: IndexAccess,
         is_late: &dyn Fn() -> bool,
     ) -> Option<u64> {
-        let mark = if let Access::Transaction { mark } = access { mark } else { stale_mark() };
+        let mark = if let IndexAccess::Transaction { mark } = access { mark } else { stale_mark() };
         let now_ms = data_clock::now_ms();
         let mut stale_from = Some(0);
-        let feed = if fields == Fields::All { Dataset::feed_index } else { Dataset::feed_expired };
+        let feed = if fields == RequiredFields::All { Dataset::feed_index } else { Dataset::feed_expired };
         let mut feed_stale = || {
             stale_from = stale_from.and_then(|from| self.feed_stale(index, access, (from, mark), is_wanted));
             stale_from.is_some()

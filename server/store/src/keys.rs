@@ -17,7 +17,7 @@ mod uses;
 mod writes;
 
 pub use fields::ChangedFields;
-pub use guards::{Guards, SlotBusy, lock_slot};
+pub use guards::{SlotGuards, SlotBusy, lock_slot};
 pub use hashes::VisibleHash;
 
 use crate::effects::Effects;
@@ -32,7 +32,7 @@ use session::reader;
 
 /// The rules for lookups, which depend on the client and the role of this node.
 #[derive(Clone, Copy)]
-pub struct Rules {
+pub struct LookupRules {
     pub now_ms: i64,
     /// The clock for access bits.
     pub access: crate::evict::AccessClock,
@@ -55,28 +55,28 @@ pub struct Keys<'a> {
     data: &'a Dataset,
     rng: &'a mut fastrand::Rng,
     db: usize,
-    guards: Guards<'a>,
+    guards: SlotGuards<'a>,
     /// With exclusive access, slots are locked when they are first used.
     is_exclusive: bool,
     /// The command may have used slots other than the currently locked ones.
     is_unbounded: bool,
-    uses: uses::Uses,
-    rules: Rules,
+    uses: uses::RecentKeyUses,
+    rules: LookupRules,
     effects: &'a mut Effects,
 }
 
 impl<'a> Keys<'a> {
     reader!(db: usize);
-    reader!(rules: &Rules);
+    reader!(rules: &LookupRules);
 
     #[inline]
     pub fn new(
         data: &'a Dataset,
         rng: &'a mut fastrand::Rng,
         db: usize,
-        guards: Guards<'a>,
+        guards: SlotGuards<'a>,
         is_exclusive: bool,
-        rules: Rules,
+        rules: LookupRules,
         effects: &'a mut Effects,
     ) -> Keys<'a> {
         Keys {
@@ -180,8 +180,8 @@ impl<'a> Keys<'a> {
     /// borrow them together. `None` if the key is missing or its slot is not locked.
     pub fn held(&self, key: &[u8]) -> Option<&Entry> {
         let guard = match &self.guards {
-            Guards::One(guard) => guard,
-            Guards::Many(many) => many.get(self.data, self.db, key)?,
+            SlotGuards::One(guard) => guard,
+            SlotGuards::Many(many) => many.get(self.data, self.db, key)?,
         };
         guard.get(key)
     }

@@ -45,23 +45,23 @@ mod index_feed;
 mod keys;
 mod watch;
 
-pub use at_limit::{AtLimit, exceeds, import_overshoot_bytes};
-pub use busy::SlowRun;
-pub use commits::{Commits, EVERYTHING, Fate};
+pub use at_limit::{MemoryLimitAction, exceeds, import_overshoot_bytes};
+pub use busy::SlowScript;
+pub use commits::{Commits, EVERYTHING, CommitStatus};
 pub use compression::LoadedItem;
 pub use effects::{Effects, Publication};
-pub use evict::{AccessClock, Reprieve, is_full};
-pub use expire::Cycles;
+pub use evict::{AccessClock, EvictionPause, is_full};
+pub use expire::ExpireCycles;
 pub use expiry_help::ExpiryHelper;
-pub use history::{Files, History, Position};
+pub use history::{StartupFiles, History, Position};
 pub use imports::{SlotImports, encode_syncslots};
-pub use index_feed::{Access, Fields, with_source};
-pub use indexes::{Contents, IndexProgress, IndexSet, LiveIndex, WrittenKeys, nanos_of_writers, stale_mark};
-pub use keys::{ChangedFields, Guards, Keys, Rules, SlotBusy, VisibleHash, lock_slot};
+pub use index_feed::{IndexAccess, RequiredFields, with_source};
+pub use indexes::{IndexContents, IndexProgress, IndexSet, LiveIndex, WrittenKeys, nanos_charged_to_writers, stale_mark};
+pub use keys::{ChangedFields, SlotGuards, Keys, LookupRules, SlotBusy, VisibleHash, lock_slot};
 pub use limits::MemoryLimits;
 pub use pubsub::{confirm_subscription, shard_channel_gone};
 pub use removed::{RemovalReason, SlotDeletion};
-pub use restore::{Restore, RestoreState, Unsaved};
+pub use restore::{Restore, RestoreState, UnsavedRestore};
 pub use room::{make_room, note_removal_by_master};
 pub use search::transient_bytes as transient_index_bytes;
 pub use throttle::Throttle;
@@ -96,12 +96,12 @@ pub struct Dataset {
     defrag: defrag::Defrag,
     compression: compression::CompressionWork,
     expiry_backlog: expiry_help::ExpiryBacklog,
-    own_expiries: own_expiry::OwnExpiries,
+    own_expiries: own_expiry::LocalExpiries,
     imports: SlotImports,
     restore: Restore,
     indexes: indexes::Indexes,
     /// The slow scripts that are running.
-    busy: busy::Busy,
+    busy: busy::SlowScripts,
     holds: Holds,
     loading: LoadState,
     batch_clocks: BatchClocks,
@@ -126,11 +126,11 @@ impl Dataset {
     reader!(limits: &MemoryLimits);
     reader!(defrag: &defrag::Defrag);
     reader!(compression: &compression::CompressionWork);
-    reader!(own_expiries: &own_expiry::OwnExpiries);
+    reader!(own_expiries: &own_expiry::LocalExpiries);
     reader!(imports: &SlotImports);
     reader!(restore: &Restore);
     reader!(indexes: &indexes::Indexes);
-    reader!(busy: &busy::Busy);
+    reader!(busy: &busy::SlowScripts);
     reader!(holds: &Holds);
     reader!(loading: &LoadState);
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use threads::Bell;
 
 /// Number of bytes that a thread evicts or receives between checks of resident memory.
-const LOOK_INTERVAL_BYTES: u64 = 256 << 10;
+const CHECK_INTERVAL_BYTES: u64 = 256 << 10;
 
 /// The limits from the latest memory plan, in bytes. 0 means no limit.
 #[derive(Default)]
@@ -69,39 +69,39 @@ impl MemoryLimits {
     /// Must be called before evicting `bytes` bytes. See [`Plan::resident_limit_bytes`].
     pub(crate) fn note_eviction(&self, bytes: u64) {
         thread_local!(static EVICTED_BYTES: Cell<u64> = const { Cell::new(0) });
-        self.look_if_due(&EVICTED_BYTES, bytes, self.resident_bytes.load(Relaxed));
+        self.check_resident_if_due(&EVICTED_BYTES, bytes, self.resident_bytes.load(Relaxed));
     }
 
     /// Counts bytes received from clients or the master, and periodically checks resident memory.
     #[inline]
     pub fn note_input(&self, bytes: u64) {
         thread_local!(static RECEIVED_BYTES: Cell<u64> = const { Cell::new(0) });
-        self.look_if_due(&RECEIVED_BYTES, bytes, 0);
+        self.check_resident_if_due(&RECEIVED_BYTES, bytes, 0);
     }
 
     #[inline]
-    fn look_if_due(&self, sum: &'static LocalKey<Cell<u64>>, bytes: u64, limit_bytes: u64) {
+    fn check_resident_if_due(&self, sum: &'static LocalKey<Cell<u64>>, bytes: u64, limit_bytes: u64) {
         match sum.take() + bytes {
-            bytes @ ..LOOK_INTERVAL_BYTES => sum.set(bytes),
-            _ => self.look(limit_bytes),
+            bytes @ ..CHECK_INTERVAL_BYTES => sum.set(bytes),
+            _ => self.check_resident(limit_bytes),
         }
     }
 
     /// Wakes the `memory` thread if the process has grown. Beyond `limit_bytes`, writes wait for that thread.
     #[cold]
-    fn look(&self, limit_bytes: u64) {
+    fn check_resident(&self, limit_bytes: u64) {
         let resident_bytes = std::cell::LazyCell::new(|| memory::resident().anonymous_bytes);
         let exceeds = |bytes: u64| bytes > 0 && *resident_bytes > bytes;
         if exceeds(limit_bytes) {
             self.is_outgrown.store(true, Relaxed);
         }
         if exceeds(limit_bytes) || exceeds(self.outdated_above_bytes.load(Relaxed)) {
-            self.outdate();
+            self.request_plan();
         }
     }
 
     /// Asks the `memory` thread for a new plan.
-    pub fn outdate(&self) {
+    pub fn request_plan(&self) {
         self.outdated.notify();
     }
 

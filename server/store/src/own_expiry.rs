@@ -7,18 +7,18 @@
 use crate::Dataset;
 use crate::budget::TimeBudget;
 use crate::effects::Effects;
-use crate::expire::{End, NotedKey, STEP, Turn, continue_round};
+use crate::expire::{CycleStopReason, DbKey, STEP, ExpireResult, continue_round};
 use keyspace::expire::Step;
 use parking_lot::Mutex;
 use protocol::Slot;
 use std::collections::BTreeSet;
 
 #[derive(Default)]
-pub struct OwnExpiries {
-    keys: Mutex<BTreeSet<NotedKey>>,
+pub struct LocalExpiries {
+    keys: Mutex<BTreeSet<DbKey>>,
 }
 
-impl OwnExpiries {
+impl LocalExpiries {
     /// Records that a client has set an expiry on `key` in database `db`, or on one of its fields.
     pub fn note(&self, db: usize, key: &[u8]) {
         self.keys.lock().insert((db, key.into()));
@@ -34,19 +34,19 @@ impl OwnExpiries {
         self.keys.lock().clear();
     }
 
-    pub(crate) fn all(&self) -> BTreeSet<NotedKey> {
+    pub(crate) fn all(&self) -> BTreeSet<DbKey> {
         self.keys.lock().clone()
     }
 
     /// Returns up to [`STEP`] keys after `last`, in order.
-    fn next(&self, last: Option<&NotedKey>) -> Vec<NotedKey> {
+    fn next(&self, last: Option<&DbKey>) -> Vec<DbKey> {
         use std::ops::Bound::{Excluded, Unbounded};
         let keys = self.keys.lock();
         let from = last.map_or(Unbounded, Excluded);
         keys.range((from, Unbounded)).take(STEP).cloned().collect()
     }
 
-    fn remove(&self, place: &NotedKey) {
+    fn remove(&self, place: &DbKey) {
         self.keys.lock().remove(place);
     }
 }
@@ -54,7 +54,7 @@ impl OwnExpiries {
 impl Dataset {
     /// Checks the keys after `last`, advancing it for as long as many of them have expired. Like all local writes on a
     /// replica, the deletions are not logged.
-    pub(crate) fn expire_own(&self, last: &mut Option<NotedKey>, now_ms: i64, budget: &TimeBudget) -> Turn {
+    pub(crate) fn expire_own(&self, last: &mut Option<DbKey>, now_ms: i64, budget: &TimeBudget) -> ExpireResult {
         let mut effects = Effects::default();
         let effort = self.config.settings().active_expire_effort;
         let end = continue_round(budget, effort, || {
@@ -70,14 +70,14 @@ impl Dataset {
                 noted.iter().filter(|noted| self.expire_if_due(noted, now_ms, budget, &mut effects)).count();
             Some(Step { met: noted.len(), expired, is_new_lap: last.is_none(), ..Step::default() })
         });
-        Turn { expired_keys: effects.expired, is_behind: end == End::Behind }
+        ExpireResult { expired_keys: effects.expired, is_behind: end == CycleStopReason::Behind }
     }
 
     /// Removes a tracked key or its fields if they have expired, and stops tracking a key with no expiry left. Returns
     /// whether it did either.
     fn expire_if_due(
         &self,
-        noted: &NotedKey,
+        noted: &DbKey,
         now_ms: i64,
         budget: &TimeBudget,
         effects: &mut Effects,

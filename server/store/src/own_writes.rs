@@ -36,7 +36,7 @@ impl Dataset {
         self.send_invalidations(&mut effects.tracked);
         for (db, key) in effects.ready.drain(..) {
             // This thread cannot run the commands of blocked clients.
-            slot.side().inspect(|side| self.tell_waiters(side, db, &key));
+            slot.side().inspect(|side| self.notify_waiters(side, db, &key));
         }
         result
     }

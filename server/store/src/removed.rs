@@ -148,7 +148,7 @@ impl Dataset {
         words.extend(names.iter().map(|name| &**name));
         effects.also(slot.db_index(), &words);
         self.stats.expiry.count_fields(names.len());
-        self.tell_of_expired_fields(slot, key, of, &words[2..], effects);
+        self.notify_expired_fields(slot, key, of, &words[2..], effects);
     }
 
     /// Like [`Dataset::remove_expired_fields`], for all fields of a large hash. It is freed in the background, and the log gets
@@ -162,12 +162,12 @@ impl Dataset {
             effects.also(slot.db_index(), &[deletion(true), key]);
             self.stats.expiry.count_fields(hash.len());
             let names: Vec<&[u8]> = names.iter().map(|name| &**name).collect();
-            self.tell_of_expired_fields(slot, key, entry.type_of(), &names, effects);
+            self.notify_expired_fields(slot, key, entry.type_of(), &names, effects);
         }
         lazyfree::drop_entry(entry);
     }
 
-    fn tell_of_expired_fields(
+    fn notify_expired_fields(
         &self,
         slot: &mut SlotGuard<'_>,
         key: &[u8],

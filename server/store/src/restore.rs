@@ -44,7 +44,7 @@ impl RestoreState {
 
 /// The dataset's position just before a restore ended. The restore is durable once the data files are past it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub struct Unsaved {
+pub struct UnsavedRestore {
     /// The value of [`Dataset::changes`](crate::Dataset::changes) at that point.
     pub changes: u64,
     pub log_offset: u64,
@@ -53,7 +53,7 @@ pub struct Unsaved {
 #[derive(Default)]
 struct Inner {
     note: Option<Vec<u8>>,
-    unsaved: Option<Unsaved>,
+    unsaved: Option<UnsavedRestore>,
     /// The name of the run that holds the claim. `clients` lists its connections: two while it reconnects.
     run: Vec<u8>,
     clients: BTreeSet<u64>,
@@ -94,17 +94,17 @@ impl Restore {
     }
 
     /// Removes the note, and returns whether there was one. Releases the claim for all clients except `client`.
-    pub fn end(&self, client: u64, unsaved: Unsaved) -> bool {
+    pub fn end(&self, client: u64, unsaved: UnsavedRestore) -> bool {
         self.keep_clients(|other| *other == client);
         let mut inner = self.inner.lock();
         inner.note.take().inspect(|_| inner.unsaved = Some(unsaved)).is_some()
     }
 
-    pub fn unsaved(&self) -> Option<Unsaved> {
+    pub fn unsaved(&self) -> Option<UnsavedRestore> {
         self.inner.lock().unsaved
     }
 
-    pub fn note_saved(&self, saved: Unsaved) {
+    pub fn note_saved(&self, saved: UnsavedRestore) {
         self.inner.lock().unsaved.take_if(|unsaved| *unsaved == saved);
     }
 
@@ -166,7 +166,7 @@ impl Restore {
         self.own_spare_bytes.load(Relaxed)
     }
 
-    /// Returns how far memory may exceed `maxmemory` before [`AtLimit`](crate::AtLimit) applies to other clients.
+    /// Returns how far memory may exceed `maxmemory` before [`MemoryLimitAction`](crate::MemoryLimitAction) applies to other clients.
     pub(crate) fn spare_bytes(&self) -> u64 {
         self.spare_bytes.load(Relaxed)
     }

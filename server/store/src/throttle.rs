@@ -24,24 +24,24 @@ pub struct Throttle {
     /// When the thread last resumed work.
     since: Instant,
     /// How long the thread runs before it yields again.
-    turn: Duration,
+    time_slice: Duration,
 }
 
 impl Throttle {
-    const MIN_TURN: Duration = Duration::from_micros(20);
-    const MAX_TURN: Duration = Duration::from_millis(1);
+    const MIN_SLICE: Duration = Duration::from_micros(20);
+    const MAX_SLICE: Duration = Duration::from_millis(1);
     /// After losing the core to other processes, the thread stops yielding for this multiple of the lost time, up to
     /// `MAX_CONTEST`.
     const CONTEST_FACTOR: u32 = 8;
     const MAX_CONTEST: Duration = Duration::from_millis(100);
 
     pub fn new(io_threads: usize) -> Throttle {
-        Throttle { shares_a_core: *CORES <= io_threads, since: clock::monotonic(), turn: Self::MIN_TURN }
+        Throttle { shares_a_core: *CORES <= io_threads, since: clock::monotonic(), time_slice: Self::MIN_SLICE }
     }
 
     /// Yields the CPU if the time slice is used up. Returns how long other threads ran.
     pub fn pause_if_due(&mut self) -> Duration {
-        if !self.shares_a_core || self.since.elapsed() < self.turn {
+        if !self.shares_a_core || self.since.elapsed() < self.time_slice {
             return Duration::ZERO;
         }
         let begin = clock::monotonic();
@@ -52,8 +52,8 @@ impl Throttle {
         std::thread::yield_now();
         self.since = clock::monotonic();
         let waited = self.since.duration_since(begin);
-        self.turn = waited.clamp(Self::MIN_TURN, Self::MAX_TURN);
-        if waited > Self::MAX_TURN {
+        self.time_slice = waited.clamp(Self::MIN_SLICE, Self::MAX_SLICE);
+        if waited > Self::MAX_SLICE {
             let own_per_core = clock::process_cpu_time().saturating_sub(cpu_before) / *CORES as u32;
             CONTESTED_UNTIL.set(Some(self.since + Self::contest(waited, own_per_core)));
         }
@@ -63,7 +63,7 @@ impl Throttle {
     /// Returns how long to stop yielding, given that the last yield lasted `waited` and this process used `own` of it.
     fn contest(waited: Duration, own: Duration) -> Duration {
         let foreign = waited.saturating_sub(own);
-        if foreign > Self::MAX_TURN {
+        if foreign > Self::MAX_SLICE {
             (foreign * Self::CONTEST_FACTOR).min(Self::MAX_CONTEST)
         } else {
             Duration::ZERO

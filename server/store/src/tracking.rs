@@ -198,7 +198,7 @@ impl Tracking {
 
     /// Builds the messages for clients that have read the changed keys. `no_loop` is the writer, if it has opted out of
     /// its own changes.
-    fn address(&self, changes: &Invalidations, no_loop: Option<u64>) -> Vec<Addressed> {
+    fn address(&self, changes: &Invalidations, no_loop: Option<u64>) -> Vec<AddressedInvalidation> {
         let clients = self.clients.read();
         let mut messages = Vec::new();
         // Entries for the same key are adjacent, so their clients can share one message.
@@ -221,7 +221,7 @@ impl Tracking {
 }
 
 /// A client, its thread, and the [keys](Invalidation::keys) of a message for it.
-type Addressed = (u64, usize, Option<Arc<[u8]>>);
+type AddressedInvalidation = (u64, usize, Option<Arc<[u8]>>);
 
 fn array<'a>(keys: impl ExactSizeIterator<Item = &'a [u8]>) -> Arc<[u8]> {
     let mut bytes = Vec::new();

@@ -25,7 +25,7 @@
 //! older waiters, joins the queue (`must_queue` in `server/commands/src/exec/wait.rs`).
 //!
 //! Threads that run no commands, like `cron`, ask the client's thread to serve it
-//! ([`Dataset::tell_waiters`]).
+//! ([`Dataset::notify_waiters`]).
 
 use crate::Dataset;
 use command_table::{DbSlot, Flags};
@@ -190,7 +190,7 @@ impl Dataset {
 
     /// Asks the thread of a blocked client to serve the clients that wait for `key`. For threads that cannot
     /// run commands. The slot can still be locked.
-    pub(crate) fn tell_waiters(&self, side: &SideTables, db: usize, key: &[u8]) {
+    pub(crate) fn notify_waiters(&self, side: &SideTables, db: usize, key: &[u8]) {
         if let Some(&first) = side.blocked.get(key).first()
             && let Some(waiter) = self.waiters.get(first)
         {

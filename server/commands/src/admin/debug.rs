@@ -210,7 +210,7 @@ fn log(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn entry<'k>(cx: &'k mut Cx<'_>, key: &[u8]) -> Result<&'k Entry, ReplyError> {
     // Also finds keys that have expired but are not removed yet.
-    cx.keys.replace_rules(store::Rules { ignores_expiry: true, ..*cx.keys.rules() });
+    cx.keys.replace_rules(store::LookupRules { ignores_expiry: true, ..*cx.keys.rules() });
     cx.keys.peek(key).ok_or(ReplyError::NO_SUCH_KEY)
 }
 

@@ -8,7 +8,7 @@ use os::log;
 use persistence::aof::wrapped;
 use protocol::ArgVec;
 use session::ClientMode;
-use store::{Restore, Unsaved};
+use store::{Restore, UnsavedRestore};
 
 const TEXT_BYTES_MAX: usize = 1 << 20;
 const NOT_CLAIMED: ReplyError =
@@ -108,7 +108,7 @@ fn remove_note(cx: &Cx<'_>) -> bool {
     let data = &cx.server.data;
     let had_note = data
         .restore()
-        .end(cx.session.id(), Unsaved { changes: data.changes(), log_offset: data.log().end() });
+        .end(cx.session.id(), UnsavedRestore { changes: data.changes(), log_offset: data.log().end() });
     if had_note {
         log::notice("The restore has ended.");
     }

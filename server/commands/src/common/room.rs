@@ -4,7 +4,7 @@
 use super::prelude::*;
 use node::Server;
 use os::limits;
-use store::AtLimit;
+use store::MemoryLimitAction;
 
 const NO_ROOM: ReplyError = ReplyError::of(ErrorKind::Memory, "ERR Insufficient memory to create the value");
 
@@ -51,9 +51,9 @@ impl<'a> MemoryCheck<'a> {
         }
         let settings = self.server.settings();
         let data = &self.server.data;
-        let exceeds_maxmemory = match AtLimit::of(data, &settings) {
-            AtLimit::Exempt if !self.must_obey => false,
-            AtLimit::Refuse => data.lacks_room_for(bytes),
+        let exceeds_maxmemory = match MemoryLimitAction::of(data, &settings) {
+            MemoryLimitAction::Exempt if !self.must_obey => false,
+            MemoryLimitAction::Refuse => data.lacks_room_for(bytes),
             // Later commands will evict keys to make room. There is no eviction within a transaction or script, so
             // total usage is also capped, at twice `maxmemory`.
             _ => store::exceeds(bytes.max(bytes.midpoint(data.counted_bytes())), settings.maxmemory_bytes),

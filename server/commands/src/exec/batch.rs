@@ -9,7 +9,7 @@ use protocol::reply::ReplyLimit;
 use session::{PauseScope, Session, SessionFlags};
 use std::cell::OnceCell;
 use std::sync::Arc;
-use store::{AccessClock, Rules};
+use store::{AccessClock, LookupRules};
 use threads::Loading;
 
 bitflags::bitflags! {
@@ -172,9 +172,9 @@ impl Batch {
 
     /// Returns the rules by which a command of this session looks up keys.
     #[inline]
-    pub fn rules(&self, session: &Session, command: &Command) -> Rules {
+    pub fn rules(&self, session: &Session, command: &Command) -> LookupRules {
         let writes = may_write(command);
-        Rules {
+        LookupRules {
             removes_expired: self.removes_expired[usize::from(writes)],
             ignores_expiry: session.is_any(self.sees_expired),
             touches: !session.is(SessionFlags::NO_TOUCH),
@@ -185,8 +185,8 @@ impl Batch {
 
     /// Returns the rules for a write of a normal client.
     #[inline]
-    pub(super) fn rules_for_writes(&self) -> Rules {
-        Rules {
+    pub(super) fn rules_for_writes(&self) -> LookupRules {
+        LookupRules {
             now_ms: self.now_ms,
             access: self.access,
             removes_expired: self.removes_expired[1],

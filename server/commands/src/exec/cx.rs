@@ -101,7 +101,7 @@ impl<'a> Cx<'a> {
     pub(crate) fn read_clock(&mut self) {
         self.now_ms = data_clock::now_ms();
         let access = AccessClock::new(self.settings, self.now_ms);
-        self.keys.replace_rules(store::Rules { now_ms: self.now_ms, access, ..*self.keys.rules() });
+        self.keys.replace_rules(store::LookupRules { now_ms: self.now_ms, access, ..*self.keys.rules() });
     }
 
     /// Makes settings changed inside a transaction apply to its remaining commands.
@@ -111,8 +111,8 @@ impl<'a> Cx<'a> {
         }
         let (batch, later_batches) = self.later_batches.add(self.batch, self.server, self.now_ms);
         (self.settings, self.batch, self.later_batches) = (&batch.settings, batch, later_batches);
-        let store::Rules { access, tracks_modification_time, notify, .. } = batch.rules_for_writes();
-        self.keys.replace_rules(store::Rules { access, tracks_modification_time, notify, ..*self.keys.rules() });
+        let store::LookupRules { access, tracks_modification_time, notify, .. } = batch.rules_for_writes();
+        self.keys.replace_rules(store::LookupRules { access, tracks_modification_time, notify, ..*self.keys.rules() });
     }
 
     /// Selects another database for the client.

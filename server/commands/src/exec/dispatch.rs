@@ -19,7 +19,7 @@ use stats::ThreadStats;
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 use std::time::Instant;
-use store::{Effects, ExpiryHelper, Guards, Keys};
+use store::{Effects, ExpiryHelper, SlotGuards, Keys};
 
 /// The maximum number of keys to prefetch: roughly as many as fit in the CPU cache.
 const PREFETCHED_MAX: usize = 2048;
@@ -259,16 +259,16 @@ impl Executor {
         }
         let db = session.db();
         let locked = match target {
-            _ if is_exclusive => Ok(Guards::none()),
-            SlotTarget::None => Ok(Guards::none()),
-            SlotTarget::One(slot) => Guards::one(&self.server.data, (db, slot), writes),
+            _ if is_exclusive => Ok(SlotGuards::none()),
+            SlotTarget::None => Ok(SlotGuards::none()),
+            SlotTarget::One(slot) => SlotGuards::one(&self.server.data, (db, slot), writes),
             SlotTarget::Keys => {
                 self.places.clear();
                 collect_slots(command, argv, db, &mut self.places);
                 if self.places.len() >= PREFETCHED_MIN {
                     self.prefetch(command, argv, db);
                 }
-                Guards::all(&self.server.data, &mut self.places, writes)
+                SlotGuards::all(&self.server.data, &mut self.places, writes)
             }
         };
         let Ok(guards) = locked else {
@@ -366,7 +366,7 @@ impl Executor {
         self.effects.begin(logged);
         self.effects.wake_only([(db, key)]);
         let rules = batch.rules_for_writes();
-        let guards = Guards::none();
+        let guards = SlotGuards::none();
         let keys = Keys::new(&self.server.data, &mut self.rng, db, guards, false, rules, &mut self.effects);
         let server = &self.server;
         let stats = &self.stats;

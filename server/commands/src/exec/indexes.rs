@@ -7,7 +7,7 @@ use protocol::Argv;
 use scripting::{Scripts, Sha, names_search_command};
 use session::Session;
 use std::sync::Arc;
-use store::{Fields, IndexSet, LiveIndex};
+use store::{RequiredFields, IndexSet, LiveIndex};
 
 /// Delays a transaction or script that may search an index with pending changes. Otherwise, it would index that backlog
 /// under exclusive access and stall replication. Returns whether the command must wait.
@@ -28,7 +28,7 @@ pub(super) fn awaits_backlog(
     let mark = session.stale_mark().unwrap_or_else(store::stale_mark);
     let with_backlog = |command, argv| {
         searched(&server.scripts, &set, command, argv)
-            .find(|index| server.data.has_backlog_for(index, Fields::All, mark))
+            .find(|index| server.data.has_backlog_for(index, RequiredFields::All, mark))
     };
     let index = match queue::run_by(session, command) {
         Some(multi) if multi.aborted() => None,

@@ -22,7 +22,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
-use store::{Files, Position, SlotImports};
+use store::{StartupFiles, Position, SlotImports};
 use threads::{ExclusiveProof, SoleAccess};
 
 /// Loads the dataset from the working directory. `check-config` passes a storage that leaves the files unchanged.
@@ -43,7 +43,7 @@ impl<'a, S: Storage> Loader<'a, S> {
 
     /// Loads the AOF and opens it for writing. If there is no AOF, loads the RDB file and starts a new AOF from it. If
     /// a power failure truncated the files, they end at most one batch after the returned replication position.
-    pub fn open_aof(&self) -> Result<Files, LoadError> {
+    pub fn open_aof(&self) -> Result<StartupFiles, LoadError> {
         let found = plan(&self.storage, &self.names)?;
         self.json.replace(JsonReplay::new(self.server, &self.storage, &found.files));
         for name in &found.leftovers {
@@ -77,7 +77,7 @@ impl<'a, S: Storage> Loader<'a, S> {
         let (end, is_cut) = self.begin(found, last_seal).map_err(LoadError::AofStart)?;
         let seal = seal.filter(|_| end != AofEnding::Edited);
         let quiet = seal.as_ref().filter(|_| end == AofEnding::Sealed).map(Seal::quiet);
-        Ok(Files::Aof {
+        Ok(StartupFiles::Aof {
             point: seal.map(|seal| seal.position.point()),
             quiet,
             is_damaged: is_cut || end == AofEnding::Edited,
@@ -128,7 +128,7 @@ impl<'a, S: Storage> Loader<'a, S> {
     /// Replaces an empty AOF with a new one created from the RDB file.
     ///
     /// Requires: the AOF is open and has no data.
-    pub fn replace_blank_aof(&self) -> Result<Files, LoadError> {
+    pub fn replace_blank_aof(&self) -> Result<StartupFiles, LoadError> {
         let data = &self.server.data;
         let exclusive = self.server.gate.enter_exclusive();
         self.server.disk.aof().switch_off(exclusive.proof());
@@ -148,9 +148,9 @@ impl<'a, S: Storage> Loader<'a, S> {
 
     /// Loads the RDB file because there is no AOF. Redis starts with an empty dataset in this case, and its next
     /// save overwrites the RDB file.
-    fn load_dump_instead(&self) -> Result<Files, LoadError> {
+    fn load_dump_instead(&self) -> Result<StartupFiles, LoadError> {
         if !has_dump(Path::new(&self.settings.dbfilename))? {
-            return Ok(Files::Missing);
+            return Ok(StartupFiles::Missing);
         }
         log::warning(&format!(
             "appendonly is set, but there is no append only file: loading {} instead. A new append only file will be created from it.",
@@ -402,10 +402,10 @@ impl<'a, S: Storage> Loader<'a, S> {
     }
 
     /// Loads the RDB file, if it exists.
-    pub fn load_dump(&self) -> Result<Files, LoadError> {
+    pub fn load_dump(&self) -> Result<StartupFiles, LoadError> {
         let path = Path::new(&self.settings.dbfilename);
         if !has_dump(path)? {
-            return Ok(Files::Missing);
+            return Ok(StartupFiles::Missing);
         }
         let started = os::clock::monotonic();
         let loaded = self.server.disk.load_file(self.sole, path).map_err(|error| {
@@ -415,7 +415,7 @@ impl<'a, S: Storage> Loader<'a, S> {
         })?;
         let position = self.resume_history(&loaded);
         log::notice(&format!("DB loaded from disk: {:.3} seconds", started.elapsed().as_secs_f64()));
-        Ok(Files::Dump { point: position.map(|position| position.point()) })
+        Ok(StartupFiles::Dump { point: position.map(|position| position.point()) })
     }
 }
 

@@ -39,7 +39,7 @@ pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
             let WaiterRetry { waiter, session, out, next } = WaiterRetry::push(free, waiter);
             free = next;
             keys.select(db);
-            keys.replace_rules(store::Rules { writes: true, ..batch.rules(session, waiter.command) });
+            keys.replace_rules(store::LookupRules { writes: true, ..batch.rules(session, waiter.command) });
             let mut cx = Cx {
                 server,
                 settings: &batch.settings,

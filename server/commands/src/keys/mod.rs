@@ -48,7 +48,7 @@ fn exists(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn touch(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     // TOUCH counts as an access even after CLIENT NO-TOUCH.
-    let rules = cx.keys.replace_rules(store::Rules { touches: true, ..*cx.keys.rules() });
+    let rules = cx.keys.replace_rules(store::LookupRules { touches: true, ..*cx.keys.rules() });
     let found = args.rest().filter(|key| cx.keys.get(key).is_some()).count();
     cx.keys.replace_rules(rules);
     cx.reply.integer(found as i64);

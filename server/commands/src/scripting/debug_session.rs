@@ -15,7 +15,7 @@ use scripting::engine::Code;
 use session::{Mail, Session, Wait};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use store::{Effects, Guards, Keys};
+use store::{Effects, SlotGuards, Keys};
 
 /// The maximum number of sessions at a time.
 const SESSIONS_MAX: usize = 16;
@@ -94,7 +94,7 @@ impl Eval {
         let exclusive = original.gate.enter_exclusive();
         let batch = Batch::begin(original);
         let rules = batch.rules(&self.session, self.command);
-        let mut keys = Keys::new(&server.data, &mut rng, db, Guards::none(), true, rules, &mut effects);
+        let mut keys = Keys::new(&server.data, &mut rng, db, SlotGuards::none(), true, rules, &mut effects);
         sandbox.copy_keys(&mut keys, db, names.iter());
         keys.unlock();
         drop(exclusive);

@@ -15,7 +15,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
-use store::SlowRun;
+use store::SlowScript;
 
 const OTHER_SLOT: CallResult =
     CallResult::Refused("Script attempted to access keys that do not hash to the same slot");
@@ -205,7 +205,7 @@ struct ScriptRun<'r, 'c> {
     reply_resp: Resp,
     reply_at: usize,
     started: Instant,
-    slow: Option<Arc<SlowRun>>,
+    slow: Option<Arc<SlowScript>>,
     /// The debugging session, if the script is being debugged.
     debugger: Option<Box<Debugger>>,
     stop_reason: Option<StopReason>,
@@ -452,7 +452,7 @@ impl<'r, 'c> ScriptRun<'r, 'c> {
         ));
         let name = task.name().into_owned();
         let from_master = self.cx.session.must_obey();
-        let slow = Arc::new(SlowRun::new(name, task.is_eval(), from_master, task.argv.into(), self.started));
+        let slow = Arc::new(SlowScript::new(name, task.is_eval(), from_master, task.argv.into(), self.started));
         if self.wrote {
             slow.note_write();
         }

@@ -11,7 +11,7 @@ use persistence::index_catalog::Catalog;
 use protocol::{ArgVec, Reply, Resp};
 use search::{Aggregation, Request, SpellCheck, TagValues};
 use std::sync::Arc;
-use store::{Access, LiveIndex};
+use store::{IndexAccess, LiveIndex};
 
 fn shard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let set = cx.server.data.indexes().current();
@@ -55,7 +55,7 @@ fn shard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn answer_info(cx: &mut Cx<'_>, _: &mut Args<'_>, index: Arc<LiveIndex>) -> HandlerResult {
     reply_later(cx, Reach::ThisNode, Some(&index.clone()), move |searches, out| {
-        indexing::write_info(out, &searches.stats_here(&index, Access::Background));
+        indexing::write_info(out, &searches.stats_here(&index, IndexAccess::Background));
         Ok(())
     })
 }

@@ -10,7 +10,7 @@ use protocol::ArgVec;
 use session::Wait;
 use stats::LogKind;
 use std::sync::Arc;
-use store::{Access, LiveIndex};
+use store::{IndexAccess, LiveIndex};
 
 /// Limits `search-timeout` in a transaction or script, because all other clients wait meanwhile.
 const EXCLUSIVE_TIMEOUT_MS: u64 = 500;
@@ -90,14 +90,14 @@ pub(super) fn run(
         }),
         (true, false) => Err(NOT_IN_TRANSACTION),
         (false, true) => reply_later(cx, Reach::ThisNode, Some(index), |searches, out| {
-            job(searches, Place::Here(Access::Background), out)
+            job(searches, Place::Here(IndexAccess::Background), out)
         }),
         (false, false) if cx.exclusive.is_none() => Err(ReplyError::NEEDS_EXCLUSIVE),
         (false, false) => {
             cx.keys.unlock();
             let limit = MemoryLimit::new(cx.settings, cx.reply.limit.bytes_max);
             let access =
-                Access::Transaction { mark: cx.session.stale_mark().unwrap_or_else(store::stale_mark) };
+                IndexAccess::Transaction { mark: cx.session.stale_mark().unwrap_or_else(store::stale_mark) };
             let Some(out) = cx.reply.room_for(1) else { return Ok(()) };
             Ok(limit.run(|| job(&cx.server.searches, Place::Here(access), out))?)
         }

@@ -3,7 +3,7 @@
 use session::{Conn, Receipts, Ticket};
 use std::collections::{BTreeSet, VecDeque};
 use std::mem;
-use store::{Commits, Fate};
+use store::{Commits, CommitStatus};
 
 #[derive(Default)]
 pub(super) struct CommitWaits {
@@ -45,14 +45,14 @@ impl CommitWaits {
     #[inline(never)]
     pub(super) fn release(&mut self, commits: &Commits, conn: &mut Conn, replies: &mut Vec<u8>) {
         while let Some(ticket) = conn.uncommitted().first() {
-            match commits.fate(ticket) {
-                Fate::Committed => conn.note_commit(),
-                Fate::Pending => {
+            match commits.commit_status(ticket) {
+                CommitStatus::Committed => conn.note_commit(),
+                CommitStatus::Pending => {
                     self.tokens.insert(conn.token());
                     self.is_in_use = true;
                     return;
                 }
-                Fate::Unknown => {
+                CommitStatus::Unknown => {
                     conn.output_mut().append(replies);
                     give_up(commits, conn);
                 }
@@ -78,7 +78,7 @@ impl CommitWaits {
             return Default::default();
         }
         let due =
-            self.receipts.iter().take_while(|(ticket, _)| commits.fate(*ticket) != Fate::Pending).count();
+            self.receipts.iter().take_while(|(ticket, _)| commits.commit_status(*ticket) != CommitStatus::Pending).count();
         (mem::take(&mut self.tokens), self.receipts.drain(..due).map(|(_, receipts)| receipts).collect())
     }
 

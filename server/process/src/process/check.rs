@@ -27,7 +27,7 @@ use persistence::storage::{Disk, View};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use store::Files;
+use store::StartupFiles;
 use key_discarder::KeyDiscarder;
 
 pub use aof::check_aof;
@@ -135,12 +135,12 @@ fn dry_run(start: Start, loads: bool) -> Result<(), Failure> {
         load::require_restored_data(&server)?;
     }
     let source = match files {
-        Files::Missing => {
+        StartupFiles::Missing => {
             say!("There is no data to load in {}. Balas would start empty.", settings.dir.display());
             return Ok(());
         }
-        Files::Dump { .. } => &settings.dbfilename,
-        Files::Aof { .. } => "the AOF",
+        StartupFiles::Dump { .. } => &settings.dbfilename,
+        StartupFiles::Aof { .. } => "the AOF",
     };
     let keys = server.data.keyspace().len() as u64 + freed_keys;
     let size = mebibytes(memory::used_bytes() + freed_bytes);
@@ -172,7 +172,7 @@ fn view_of_aof(settings: &Settings) -> Result<View, LoadError> {
 
 /// The result of a load. The dataset lacks the keys that [`KeyDiscarder`] has freed.
 struct LoadSummary {
-    files: Files,
+    files: StartupFiles,
     freed_keys: u64,
     freed_bytes: u64,
 }

@@ -10,7 +10,7 @@ use stats::ThreadStats;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use store::{Cycles, Dataset};
+use store::{ExpireCycles, Dataset};
 
 /// The time slice for each expire cycle while catching up between ticks. Replicas and tracking clients are notified
 /// after each slice.
@@ -18,7 +18,7 @@ const EXPIRE_SLICE: Duration = Duration::from_millis(5);
 
 /// Runs until the process ends.
 pub fn run(server: &Arc<Server>, mut pool: IoPool) {
-    let mut expiry = Cycles::new(os::random::seed());
+    let mut expiry = ExpireCycles::new(os::random::seed());
     let mut idmp_expiry = StreamCycle::default();
     let mut idmp_second = 0;
     let stats = server.stats.thread();
@@ -33,7 +33,7 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
                 return false;
             }
             let began = clock::monotonic();
-            let _one_broadcast = server.data.tracking().begin_round(&server.mailboxes);
+            let _one_broadcast = server.data.tracking().begin_broadcast_batch(&server.mailboxes);
             let is_behind = expire(&server.config, &server.data, &mut expiry, EXPIRE_SLICE.min(period / 4), &stats);
             server.replication.feed(server.data.log(), &server.settings(), clock::now_ms(), &stats);
             stats.cron_nanos.add(began.elapsed().as_nanos() as u64);
@@ -71,8 +71,8 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
             server.replication.cron(second as u64);
             server.disk.cron(&settings, now_ms);
         }
-        let _one_broadcast = server.data.tracking().begin_round(&server.mailboxes);
-        if server.data.tracking().is_untidy(settings.tracking_table_max_keys) {
+        let _one_broadcast = server.data.tracking().begin_broadcast_batch(&server.mailboxes);
+        if server.data.tracking().needs_tidying(settings.tracking_table_max_keys) {
             let _no_exclusive = server.gate.enter_background();
             let max_keys = settings.tracking_table_max_keys;
             let mut given_up = server.data.tracking().tidy(server.data.keyspace(), max_keys, period / 10);
@@ -109,7 +109,7 @@ fn catch_up_within(period: Duration, mut is_behind: bool, mut catch_up: impl FnM
 fn expire(
     config: &Config,
     data: &Dataset,
-    cycles: &mut Cycles,
+    cycles: &mut ExpireCycles,
     length: Duration,
     stats: &ThreadStats,
 ) -> bool {

@@ -10,7 +10,7 @@ use replication::Master;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use store::Files;
+use store::StartupFiles;
 use threads::SoleAccess;
 
 /// Loads the dataset. Meanwhile, clients get the error LOADING.
@@ -48,12 +48,12 @@ pub(super) fn load_files(
     sole: &SoleAccess<'_>,
     storage: impl Storage,
     is_chosen: bool,
-) -> Result<Files, LoadError> {
+) -> Result<StartupFiles, LoadError> {
     let settings = server.settings();
     let loader = Loader::new(server, sole, storage);
     let files = if settings.appendonly {
         match loader.open_aof()? {
-            Files::Aof { .. } if server.replication.is_first_import() => loader.replace_blank_aof()?,
+            StartupFiles::Aof { .. } if server.replication.is_first_import() => loader.replace_blank_aof()?,
             files => files,
         }
     } else if !is_chosen && server.replication.has_leftover_dump() {
@@ -62,7 +62,7 @@ pub(super) fn load_files(
              run `touch {0}` before starting the server.",
             settings.dbfilename
         ));
-        Files::Missing
+        StartupFiles::Missing
     } else {
         loader.load_dump()?
     };

@@ -11,7 +11,7 @@ use stats::ThreadStats;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use store::Invalidations;
-use store::memory_policy::{BUSY_INTERVAL, Decision, Limit, PassState, Plan, Policy, Sample};
+use store::memory_policy::{BUSY_INTERVAL, Decision, CgroupLimit, PassState, Plan, Policy, Sample};
 use store::{Throttle, lazyfree};
 use threads::Loading;
 
@@ -62,7 +62,7 @@ struct MemoryMonitor<'a> {
     stats: Arc<ThreadStats>,
     pass: PassState,
     throttle: Throttle,
-    limits: Vec<Limit>,
+    limits: Vec<CgroupLimit>,
     limits_read_at: Option<Instant>,
     /// The effective container limit that the settings currently reflect.
     limit_bytes: Option<u64>,
@@ -138,7 +138,7 @@ impl MemoryMonitor<'_> {
             is_written: self.is_written,
             is_loading: data.loading().get() != Loading::No,
             is_replica: data.is_replica(),
-            at_limit: store::AtLimit::of(data, settings),
+            at_limit: store::MemoryLimitAction::of(data, settings),
             is_eviction_unfinished: data.eviction().is_unfinished(),
             is_outgrown: data.limits().is_outgrown(),
             is_purged: false,
@@ -189,7 +189,7 @@ impl MemoryMonitor<'_> {
     fn evict_while_idle(&self, settings: &Settings) -> bool {
         let Server { data, gate, mailboxes, .. } = self.server;
         let started = clock::monotonic();
-        let _one_broadcast = data.tracking().begin_round(mailboxes);
+        let _one_broadcast = data.tracking().begin_broadcast_batch(mailboxes);
         while started.elapsed() < BUSY_INTERVAL {
             let is_idle = (0..gate.threads()).all(|thread| !gate.is_in_batch(thread));
             let Some(exclusive) = is_idle.then(|| gate.try_enter_exclusive()).flatten() else { return false };
@@ -257,7 +257,7 @@ impl MemoryMonitor<'_> {
         let before_bytes = memory::resident().anonymous_bytes;
         let Some(groups) = Container::own().limited_groups() else { return };
         let own_bytes = memory::resident().anonymous_bytes.max(before_bytes);
-        let limit = |group: container::Group| Limit {
+        let limit = |group: container::Group| CgroupLimit {
             bytes: group.limit_bytes,
             foreign_bytes: group.occupied_bytes.saturating_sub(own_bytes),
         };

@@ -79,7 +79,7 @@ fn apply(server: &Server, request: Request, stats: &ThreadStats) -> Report {
 
 /// Deletes all expired keys. Returns whether any remain.
 fn expire(server: &Server, now_ms: i64, stats: &ThreadStats) -> bool {
-    let _one_broadcast = server.data.tracking().begin_round(&server.mailboxes);
+    let _one_broadcast = server.data.tracking().begin_broadcast_batch(&server.mailboxes);
     let outcome = server.data.expire_all(now_ms);
     stats.expired.add(outcome.expired_keys);
     outcome.is_behind

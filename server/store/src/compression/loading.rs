@@ -15,7 +15,7 @@ use threads::Loading;
 /// A loader checks its memory after so many keys or commands.
 const ITEMS_PER_CHECK: u32 = 16;
 /// A loader converts for so long at each check. A master disconnects a replica that reads nothing, or confirms nothing after its load.
-const LOADER_TURN: Duration = Duration::from_millis(10);
+const LOADER_TIME_SLICE: Duration = Duration::from_millis(10);
 const REPLICA_PATIENCE: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -50,7 +50,7 @@ impl Dataset {
     /// Must be called for each dictionary in the files that are loaded into `keyspace`.
     pub fn load_dictionary(&self, keyspace: &Keyspace, dictionary: DictionaryContent) {
         if keyspace.compression().is_on() {
-            let mut guard = self.upkeep_of(keyspace);
+            let mut guard = self.compression_state_of(keyspace);
             let mut worker = Worker::new(self, keyspace, &mut guard);
             worker.upkeep.loaded_dictionary = Some(dictionary);
             worker.try_loaded_dictionary();
@@ -68,11 +68,11 @@ impl Dataset {
             return false;
         }
         self.compress_edited_strings(clock::steady_ms());
-        let (mut guard, began) = (self.upkeep_of(keyspace), clock::monotonic());
+        let (mut guard, began) = (self.compression_state_of(keyspace), clock::monotonic());
         let mut worker = Worker::new(self, keyspace, &mut guard);
         let may_train = worker.upkeep.loaded_dictionary.is_none()
             || item == LoadedItem::Command && worker.figures().is_tight();
-        worker.convert_while(|| began.elapsed() < LOADER_TURN) && may_train && worker.is_outgrown()
+        worker.convert_while(|| began.elapsed() < LOADER_TIME_SLICE) && may_train && worker.is_outgrown()
     }
 
     /// Ends the preference for the loaded dictionary. Waits for DEBUG RELOAD, which loads with exclusive access.
@@ -86,7 +86,7 @@ impl Dataset {
     }
 
     pub fn review_loaded(&self, keyspace: &Keyspace) {
-        Worker::new(self, keyspace, &mut self.upkeep_of(keyspace)).review(Preference::Current, || ());
+        Worker::new(self, keyspace, &mut self.compression_state_of(keyspace)).review(Preference::Current, || ());
     }
 
     /// Finishes the work that must be done before commands may evict the loaded keys.
@@ -95,7 +95,7 @@ impl Dataset {
             return;
         }
         self.compress_edited_strings(i64::MAX);
-        let (mut guard, began) = (self.upkeep_of(keyspace), clock::monotonic());
+        let (mut guard, began) = (self.compression_state_of(keyspace), clock::monotonic());
         let has_time = || !self.is_replica() || began.elapsed() < REPLICA_PATIENCE;
         let mut worker = Worker::new(self, keyspace, &mut guard);
         worker.try_loaded_dictionary();

@@ -3,7 +3,7 @@
 //! The `compression` thread does this concurrently with commands. A writer can be faster than that thread, so a write that would
 //! fail for lack of memory first waits for it, without blocking its IO thread. A loader does the work itself.
 //!
-//! **Invariant:** a thread with the lock of an [`Upkeep`] waits only for slots, and only briefly.
+//! **Invariant:** a thread with the lock of an [`CompressionState`] waits only for slots, and only briefly.
 
 mod edits;
 mod loading;
@@ -32,10 +32,10 @@ const AWAITED_STEPS: usize = 4096;
 
 #[derive(Default)]
 pub struct CompressionWork {
-    upkeep: Mutex<Option<Upkeep>>,
+    state: Mutex<Option<CompressionState>>,
     /// The state for a dataset that a replica is loading alongside its current one.
-    staged: Mutex<Option<Upkeep>>,
-    /// Has its own lock, because `upkeep` is locked throughout a review.
+    staged: Mutex<Option<CompressionState>>,
+    /// Has its own lock, because `state` is locked throughout a review.
     status: Mutex<Option<Status>>,
     /// A client waits until the status changes or memory is freed.
     has_waiters: AtomicBool,
@@ -55,7 +55,7 @@ impl CompressionWork {
     }
 }
 
-/// The part of an [`Upkeep`] that commands read.
+/// The part of an [`CompressionState`] that commands read.
 #[derive(Clone, Copy)]
 struct Status {
     generation: u64,
@@ -65,7 +65,7 @@ struct Status {
 }
 
 /// The review and conversion state for one [generation](keyspace::compression::Compression::generation) of a keyspace.
-struct Upkeep {
+struct CompressionState {
     generation: u64,
     schedule: Schedule,
     /// The running conversion, and the time spent on it so far.
@@ -80,18 +80,18 @@ struct Upkeep {
     rng: fastrand::Rng,
 }
 
-/// Runs reviews and conversions on a keyspace, using its locked [`Upkeep`].
+/// Runs reviews and conversions on a keyspace, using its locked [`CompressionState`].
 struct Worker<'a> {
     data: &'a Dataset,
     keyspace: &'a Keyspace,
-    upkeep: &'a mut Upkeep,
+    state: &'a mut CompressionState,
 }
 
 impl<'a> Worker<'a> {
-    fn new(data: &'a Dataset, keyspace: &'a Keyspace, upkeep: &'a mut Option<Upkeep>) -> Worker<'a> {
+    fn new(data: &'a Dataset, keyspace: &'a Keyspace, state: &'a mut Option<CompressionState>) -> Worker<'a> {
         let generation = keyspace.compression().generation();
-        upkeep.take_if(|upkeep| upkeep.generation != generation);
-        let upkeep = upkeep.get_or_insert_with(|| Upkeep {
+        state.take_if(|state| state.generation != generation);
+        let state = state.get_or_insert_with(|| CompressionState {
             generation,
             schedule: Schedule::new(data.compression_figures(keyspace)),
             conversion: None,
@@ -100,7 +100,7 @@ impl<'a> Worker<'a> {
             loaded_dictionary: None,
             rng: fastrand::Rng::with_seed(os::random::seed()),
         });
-        Worker { data, keyspace, upkeep }
+        Worker { data, keyspace, state }
     }
 
     fn figures(&self) -> Figures {
@@ -108,7 +108,7 @@ impl<'a> Worker<'a> {
     }
 
     fn is_outgrown(&self) -> bool {
-        self.upkeep.schedule.is_outgrown(&self.figures())
+        self.state.schedule.is_outgrown(&self.figures())
     }
 
     fn review(&mut self, preference: Preference, mut pause: impl FnMut()) {
@@ -119,46 +119,46 @@ impl<'a> Worker<'a> {
             pause();
         };
         let verdict =
-            self.keyspace.compression().review(self.keyspace, preference, &mut self.upkeep.rng, &mut pace);
+            self.keyspace.compression().review(self.keyspace, preference, &mut self.state.rng, &mut pace);
         let now_ms = clock::steady_ms();
         let is_renewed = matches!(verdict, Verdict::Replaced(_)) || preference == Preference::New;
-        self.upkeep.schedule.note_review(Figures { now_ms, ..before }, now_ms - before.now_ms, is_renewed);
+        self.state.schedule.note_review(Figures { now_ms, ..before }, now_ms - before.now_ms, is_renewed);
         match verdict {
             Verdict::Replaced(conversion) => {
                 self.data.compression.trainings.fetch_add(1, Relaxed);
                 self.begin_conversion(conversion);
             }
-            Verdict::Unchanged if !self.upkeep.has_unvisited_keys && !is_renewed => {}
+            Verdict::Unchanged if !self.state.has_unvisited_keys && !is_renewed => {}
             Verdict::Unchanged | Verdict::Convert => self.begin_conversion(Conversion::default()),
         }
     }
 
     fn begin_conversion(&mut self, conversion: Conversion) {
-        self.upkeep.conversion = Some((conversion, Duration::ZERO));
-        (self.upkeep.has_unvisited_keys, self.upkeep.steps_over_limit) = (false, 0);
+        self.state.conversion = Some((conversion, Duration::ZERO));
+        (self.state.has_unvisited_keys, self.state.steps_over_limit) = (false, 0);
     }
 
     fn publish_status(&self) {
-        let Upkeep { generation, schedule, steps_over_limit, .. } = *self.upkeep;
-        let is_converting = self.upkeep.conversion.is_some();
+        let CompressionState { generation, schedule, steps_over_limit, .. } = *self.state;
+        let is_converting = self.state.conversion.is_some();
         *self.data.compression.status.lock() =
             Some(Status { generation, schedule, is_converting, steps_over_limit });
     }
 
     /// Runs one step of the current conversion.
     fn convert(&mut self) -> Progress {
-        let Some((conversion, took)) = &mut self.upkeep.conversion else { return Progress::Complete };
+        let Some((conversion, took)) = &mut self.state.conversion else { return Progress::Complete };
         let began = clock::monotonic();
         let progress = conversion.step(self.keyspace);
         if progress != Progress::Blocked {
             *took += began.elapsed();
         }
-        self.upkeep.steps_over_limit =
-            if self.data.exceeds_memory_limit() { self.upkeep.steps_over_limit + 1 } else { 0 };
+        self.state.steps_over_limit =
+            if self.data.exceeds_memory_limit() { self.state.steps_over_limit + 1 } else { 0 };
         if progress == Progress::Complete {
             let figures = self.data.compression_figures(self.keyspace);
-            self.upkeep.schedule.note_conversion(figures, took.as_millis() as i64, conversion.freed_bytes());
-            self.upkeep.conversion = None;
+            self.state.schedule.note_conversion(figures, took.as_millis() as i64, conversion.freed_bytes());
+            self.state.conversion = None;
         }
         progress
     }
@@ -181,7 +181,7 @@ impl Dataset {
     /// Applies `value-compression`. The `memory` thread starts the `compression` thread.
     pub fn set_compression(&self, is_on: bool) {
         self.keyspace.compression().set_on(is_on);
-        self.limits.outdate();
+        self.limits.request_plan();
         let plain_bytes = self.counted_bytes() + Totals::now().saved_bytes;
         if !is_on && Totals::now().strings > 0 && plain_bytes > self.smallest_limit_bytes() {
             log::warning(&format!(
@@ -198,7 +198,7 @@ impl Dataset {
         let mut changes = 0;
         loop {
             if !compression.is_on() {
-                *self.compression.upkeep.lock() = None;
+                *self.compression.state.lock() = None;
                 *self.compression.status.lock() = None;
                 self.compress_edited_strings(clock::steady_ms());
                 compression.drop_unused_dictionary();
@@ -220,11 +220,11 @@ impl Dataset {
 
     /// Returns whether more can be done immediately.
     fn compress_some(&self, throttle: &mut Throttle) -> bool {
-        let mut guard = self.upkeep_of(&self.keyspace);
+        let mut guard = self.compression_state_of(&self.keyspace);
         if self.loading.get() != Loading::No {
             return false;
         }
-        if guard.as_ref().is_some_and(|upkeep| upkeep.loaded_dictionary.is_some()) {
+        if guard.as_ref().is_some_and(|state| state.loaded_dictionary.is_some()) {
             drop(guard);
             self.forget_loaded_dictionary();
             return true;
@@ -235,7 +235,7 @@ impl Dataset {
             // A review would see only the keys that have been restored so far.
             Progress::Complete if self.restore.has_dictionary() && !self.exceeds_memory_limit() => false,
             Progress::Complete => {
-                let due = worker.upkeep.schedule.due(&worker.figures());
+                let due = worker.state.schedule.due(&worker.figures());
                 due.map(|preference| worker.review(preference, || _ = throttle.pause_if_due())).is_some()
             }
             Progress::Blocked => self.compression.has_waiters.load(Relaxed),
@@ -246,12 +246,12 @@ impl Dataset {
         continues || has_more_edits
     }
 
-    fn upkeep_of(&self, keyspace: &Keyspace) -> MutexGuard<'_, Option<Upkeep>> {
-        let CompressionWork { upkeep, staged, .. } = &self.compression;
+    fn compression_state_of(&self, keyspace: &Keyspace) -> MutexGuard<'_, Option<CompressionState>> {
+        let CompressionWork { state, staged, .. } = &self.compression;
         if !std::ptr::eq(keyspace, &self.keyspace) {
             return staged.lock();
         }
-        let mut guard = upkeep.lock();
+        let mut guard = state.lock();
         // A staged dataset has replaced this one, or its load has failed.
         if self.loading.get() == Loading::No
             && let Some(staged) = staged.lock().take()

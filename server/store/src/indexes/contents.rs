@@ -2,7 +2,7 @@
 //!
 //! A search works on a snapshot and holds no lock. Document analysis and segment merges also run outside the lock.
 
-use super::cost::{Payer, Shares, Stopwatch};
+use super::cost::{ChargedUser, CostShares, Stopwatch};
 use super::journal::Journal;
 use super::queue::{Key, Queue, Size};
 use arc_swap::ArcSwap;
@@ -26,7 +26,7 @@ const MERGE_STEP_BYTES: usize = 256 << 10;
 /// The maximum size of a merge step. Steps grow after large documents, so that merging keeps up.
 const MERGE_STEP_MAX_BYTES: usize = 8 << 20;
 
-pub struct Contents {
+pub struct IndexContents {
     /// The latest definition, used to extract documents from keys.
     pub(crate) schema: ArcSwap<Definition>,
     index: Mutex<Arc<Index>>,
@@ -40,8 +40,8 @@ pub struct Contents {
     unmerged_bytes: AtomicUsize,
     /// How background CPU time is split among writers: merges by each writer's indexing time, and graph updates by its
     /// number of changed vectors.
-    merge_shares: Shares,
-    graph_shares: Shares,
+    merge_shares: CostShares,
+    graph_shares: CostShares,
     pub(crate) queue: Mutex<Queue>,
     /// The slot at which the indexer continues to read stale keys.
     pub(crate) stale_cursor: AtomicUsize,
@@ -72,11 +72,11 @@ impl Readers {
     }
 }
 
-impl Contents {
+impl IndexContents {
     session::reader!(journal: &Journal);
 
-    pub(super) fn new(definition: Arc<Definition>) -> Contents {
-        Contents {
+    pub(super) fn new(definition: Arc<Definition>) -> IndexContents {
+        IndexContents {
             index: Mutex::new(Arc::new(Index::new(definition.clone(), os::random::seed()))),
             schema: ArcSwap::new(definition),
             written: Mutex::default(),
@@ -84,8 +84,8 @@ impl Contents {
             merges: Mutex::default(),
             may_merge: AtomicBool::new(false),
             unmerged_bytes: AtomicUsize::new(0),
-            merge_shares: Shares::default(),
-            graph_shares: Shares::default(),
+            merge_shares: CostShares::default(),
+            graph_shares: CostShares::default(),
             queue: Mutex::default(),
             stale_cursor: AtomicUsize::new(0),
             journal: Journal::default(),
@@ -150,7 +150,7 @@ impl Contents {
         key: Key,
         document: Option<Document>,
         expiry_ms: Option<i64>,
-        payer: Payer,
+        payer: ChargedUser,
     ) -> bool {
         let mut queue = self.queue.lock();
         queue.push(key.clone(), document, expiry_ms, payer);
@@ -250,7 +250,7 @@ impl Contents {
         has_worked
     }
 
-    /// Does a step of the work that frees [`Contents::garbage_bytes`]. Returns false if there is none.
+    /// Does a step of the work that frees [`IndexContents::garbage_bytes`]. Returns false if there is none.
     pub(crate) fn free_some(&self) -> bool {
         self.apply_some(u64::MAX)
             | (self.orphan_bytes.load(Relaxed) > 0 && self.update_graph())

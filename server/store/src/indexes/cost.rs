@@ -11,15 +11,15 @@ thread_local! {
 }
 
 /// Returns how much of this thread's CPU time has been charged to writers.
-pub fn nanos_of_writers() -> u64 {
+pub fn nanos_charged_to_writers() -> u64 {
     CHARGED_NANOS.get()
 }
 
 /// The user charged for indexing a change. Empty for scans, replication and migrations.
 #[derive(Clone, Default)]
-pub(crate) struct Payer(Option<Arc<Usage>>);
+pub(crate) struct ChargedUser(Option<Arc<Usage>>);
 
-impl Payer {
+impl ChargedUser {
     pub(crate) fn set(&mut self, usage: Option<&Arc<Usage>>) {
         if !self.is(usage) {
             self.0 = usage.cloned();
@@ -40,17 +40,17 @@ impl Payer {
 
 /// Splits the cost of shared work, such as a merge, among the users whose changes caused it.
 #[derive(Default)]
-pub(super) struct Shares(Mutex<Weights>);
+pub(super) struct CostShares(Mutex<Weights>);
 
 #[derive(Default)]
 struct Weights {
-    all: Vec<(Payer, u64)>,
+    all: Vec<(ChargedUser, u64)>,
     /// The work caused by these users is finished, so the next `add` starts a new list.
     is_settled: bool,
 }
 
-impl Shares {
-    pub(super) fn add(&self, payer: &Payer, weight: u64) {
+impl CostShares {
+    pub(super) fn add(&self, payer: &ChargedUser, weight: u64) {
         if weight == 0 {
             return;
         }
@@ -86,17 +86,17 @@ impl Shares {
 /// charged user changes.
 pub(super) struct Stopwatch<'s> {
     /// Receives each user's measured time as a weight.
-    shares: &'s Shares,
+    shares: &'s CostShares,
     /// The payer, and the CPU time of the thread before its first change.
-    running: Option<(Payer, u64)>,
+    running: Option<(ChargedUser, u64)>,
 }
 
 impl Stopwatch<'_> {
-    pub(super) fn new(shares: &Shares) -> Stopwatch<'_> {
+    pub(super) fn new(shares: &CostShares) -> Stopwatch<'_> {
         Stopwatch { shares, running: None }
     }
 
-    pub(super) fn work_for(&mut self, payer: &Payer) {
+    pub(super) fn work_for(&mut self, payer: &ChargedUser) {
         if !self.running.as_ref().is_some_and(|(last, _)| last.is(payer.0.as_ref())) {
             self.running = Some((payer.clone(), self.stop()));
         }

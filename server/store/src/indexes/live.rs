@@ -1,6 +1,6 @@
 //! A live search index: its definition, its contents, and the progress of its scan of existing keys.
 
-use super::contents::Contents;
+use super::contents::IndexContents;
 use parking_lot::Mutex;
 use protocol::SLOT_COUNT;
 use search::Definition;
@@ -16,7 +16,7 @@ pub(crate) struct ScanPosition {
 
 /// Why an index reads the existing keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Scan {
+pub(crate) enum ScanReason {
     /// A command has created or altered the index. This kind of scan stops at `maxmemory`.
     New,
     /// The keys have been loaded or replaced.
@@ -28,25 +28,25 @@ pub struct LiveIndex {
     /// The version of the index's record in the catalog.
     pub version: u64,
     pub(super) last_use: super::temporary::LastUse,
-    contents: Arc<Contents>,
+    contents: Arc<IndexContents>,
     /// `None` after the scan.
     pub(crate) scan: Mutex<Option<ScanPosition>>,
-    /// Whether the index's scan is a [`Scan::New`].
+    /// Whether the index's scan is a [`ScanReason::New`].
     pub(crate) is_new: bool,
     /// The number of fields that were complete before FT.ALTER. Searches of these need not wait for the scan.
     pub old_fields: Option<usize>,
 }
 
 impl LiveIndex {
-    pub(super) fn new(definition: Definition, version: u64, scan: Option<Scan>) -> LiveIndex {
+    pub(super) fn new(definition: Definition, version: u64, scan: Option<ScanReason>) -> LiveIndex {
         let definition = Arc::new(definition);
         LiveIndex {
-            contents: Arc::new(Contents::new(definition.clone())),
+            contents: Arc::new(IndexContents::new(definition.clone())),
             definition,
             version,
             last_use: Default::default(),
             scan: Mutex::new(scan.map(|_| ScanPosition::default())),
-            is_new: scan == Some(Scan::New),
+            is_new: scan == Some(ScanReason::New),
             old_fields: None,
         }
     }
@@ -88,9 +88,9 @@ impl LiveIndex {
 }
 
 impl Deref for LiveIndex {
-    type Target = Contents;
+    type Target = IndexContents;
 
-    fn deref(&self) -> &Contents {
+    fn deref(&self) -> &IndexContents {
         &self.contents
     }
 }

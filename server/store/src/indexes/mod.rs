@@ -17,12 +17,12 @@ mod queue;
 mod stale;
 mod temporary;
 
-pub use contents::Contents;
-pub(crate) use cost::Payer;
-pub use cost::nanos_of_writers;
+pub use contents::IndexContents;
+pub(crate) use cost::ChargedUser;
+pub use cost::nanos_charged_to_writers;
 pub use journal::WrittenKeys;
 pub use live::LiveIndex;
-pub(crate) use live::{Scan, ScanPosition};
+pub(crate) use live::{ScanReason, ScanPosition};
 pub(crate) use queue::{BEHIND_BYTES, GARBAGE, GROWTH};
 pub use stale::stale_mark;
 
@@ -206,7 +206,7 @@ impl Indexes {
     pub(crate) fn merge(
         &self,
         other: Catalog,
-        scan: impl Fn(&Definition, Option<&LiveIndex>) -> Option<Scan>,
+        scan: impl Fn(&Definition, Option<&LiveIndex>) -> Option<ScanReason>,
     ) -> Catalog {
         let _changing = self.changing.lock();
         let mut set = {
@@ -245,7 +245,7 @@ impl Indexes {
     ///
     /// Requires: no other thread runs a write or begins a snapshot.
     pub fn add_loaded(&self, catalog: Catalog) {
-        self.merge(catalog, |_, _| Some(Scan::Again));
+        self.merge(catalog, |_, _| Some(ScanReason::Again));
     }
 
     /// Replaces all indexes with the ones in a loaded dataset's catalog.
@@ -256,7 +256,7 @@ impl Indexes {
         let mut set = IndexSet { catalog: catalog.clone(), ..IndexSet::default() };
         let built = catalog
             .iter(Kind::Index)
-            .filter_map(|(name, record)| build(name, record, None, |_| Some(Scan::Again)));
+            .filter_map(|(name, record)| build(name, record, None, |_| Some(ScanReason::Again)));
         for index in built {
         set.insert(index);
         }
@@ -323,7 +323,7 @@ fn build(
     name: &[u8],
     record: &Record,
     earlier: Option<&Arc<LiveIndex>>,
-    scan: impl Fn(&Definition) -> Option<Scan>,
+    scan: impl Fn(&Definition) -> Option<ScanReason>,
 ) -> Option<Arc<LiveIndex>> {
     let args: Vec<&[u8]> = std::iter::once(name).chain(record.words.iter().map(Vec::as_slice)).collect();
     let definition = Definition::parse(&args).inspect_err(|error| {

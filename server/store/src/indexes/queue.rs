@@ -1,6 +1,6 @@
 //! An index's pending changes, and the expiry times of its documents and their fields.
 
-use super::cost::Payer;
+use super::cost::ChargedUser;
 use super::stale::StaleKeys;
 use foldhash::HashMap;
 use os::Shrink;
@@ -44,7 +44,7 @@ pub(super) struct Size {
 /// size.
 pub(crate) struct Queue {
     /// Each key's new document (`None` for a removal), its contribution to `growth`, and the user to charge.
-    pending: HashMap<Key, (Option<Document>, usize, Payer)>,
+    pending: HashMap<Key, (Option<Document>, usize, ChargedUser)>,
     /// The keys, ordered by the sequence number of their first pending change.
     order: VecDeque<(u64, Key)>,
     /// The number of the first change that has been taken and is being applied.
@@ -104,7 +104,7 @@ impl Queue {
         key: Key,
         document: Option<Document>,
         expiry_ms: Option<i64>,
-        payer: Payer,
+        payer: ChargedUser,
     ) {
         self.pushed += 1;
         self.stale.remove(&key);
@@ -141,7 +141,7 @@ impl Queue {
     }
 
     /// Takes the oldest change, if it is one of the first `count`.
-    pub(super) fn pop(&mut self, count: u64) -> Option<(Key, Option<Document>, Payer)> {
+    pub(super) fn pop(&mut self, count: u64) -> Option<(Key, Option<Document>, ChargedUser)> {
         self.order.front().filter(|(number, _)| *number <= count)?;
         let (number, key) = self.order.pop_front()?;
         self.taken.get_or_insert(number);
@@ -230,7 +230,7 @@ impl Queue {
         if self.order.capacity() <= KEPT_CHANGES {
             return 0;
         }
-        let bucket_bytes = size_of::<(Key, (Option<Document>, usize, Payer))>() + 1;
+        let bucket_bytes = size_of::<(Key, (Option<Document>, usize, ChargedUser))>() + 1;
         self.pending_capacity.next_power_of_two() * bucket_bytes
             + self.order.capacity() * size_of::<(u64, Key)>()
     }
@@ -269,7 +269,7 @@ mod tests {
     fn a_stream_is_deferred_from_a_full_queue_until_no_key_is_stale() {
         let (mut queue, large) = (Queue::default(), document(10_000));
         let push = |queue: &mut Queue, key: &[u8]| {
-            queue.push(key.into(), Some(large.clone()), None, Payer::default())
+            queue.push(key.into(), Some(large.clone()), None, ChargedUser::default())
         };
         for key in (0..1000_u32).map(u32::to_le_bytes) {
             if !queue.defer(&key) {
@@ -291,7 +291,7 @@ mod tests {
         let mut queue = Queue::default();
         let mut growth_for = |lens: &[Option<usize>]| {
             lens.iter()
-                .for_each(|len| queue.push(b"key"[..].into(), len.map(document), None, Payer::default()));
+                .for_each(|len| queue.push(b"key"[..].into(), len.map(document), None, ChargedUser::default()));
             let bytes = queue.growth.bytes();
             queue.pop(u64::MAX);
             assert_eq!(queue.growth.bytes(), 0);

@@ -16,7 +16,7 @@ impl Keys<'_> {
     #[inline(never)]
     fn note_logged(&mut self, end: u64) {
         let commits = &self.data.commits;
-        if self.locks_what_it_shows() {
+        if self.holds_all_used_slots() {
             self.guards.each_mut(|guard| commits.note_write(Some(guard.slot()), end));
         } else if self.is_unbounded || self.effects.dirty > 0 {
             commits.note_write(None, end);
@@ -24,13 +24,13 @@ impl Keys<'_> {
     }
 
     /// Whether every slot that the command has used is still locked.
-    fn locks_what_it_shows(&self) -> bool {
+    fn holds_all_used_slots(&self) -> bool {
         !self.is_unbounded && self.is_any_locked()
     }
 
     /// Returns the offset after the last write to the keys that the command may have read.
     pub fn last_write_shown(&mut self) -> u64 {
-        if !self.locks_what_it_shows() {
+        if !self.holds_all_used_slots() {
             return self.data.log.end();
         }
         let commits = &self.data.commits;

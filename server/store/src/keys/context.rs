@@ -1,6 +1,6 @@
 //! Accessors for the running command's database, lookup rules, change count and log entries.
 
-use super::{Keys, Rules};
+use super::{Keys, LookupRules};
 use crate::Effects;
 use protocol::Argv;
 
@@ -12,7 +12,7 @@ impl Keys<'_> {
 
     /// Applies `rules` to subsequent lookups, and returns the previous rules.
     #[inline]
-    pub fn replace_rules(&mut self, rules: Rules) -> Rules {
+    pub fn replace_rules(&mut self, rules: LookupRules) -> LookupRules {
         std::mem::replace(&mut self.rules, rules)
     }
 

@@ -9,7 +9,7 @@ use protocol::Slot;
 use protocol::slot::SLOT_COUNT;
 
 /// The locked slots.
-pub enum Guards<'a> {
+pub enum SlotGuards<'a> {
     One(SlotGuard<'a>),
     Many(Many<'a>),
 }
@@ -25,7 +25,7 @@ pub struct Many<'a> {
     focus: Option<usize>,
 }
 
-/// A lookup table from slots to guards. Both variants are boxed, because every command moves its [`Guards`].
+/// A lookup table from slots to guards. Both variants are boxed, because every command moves its [`SlotGuards`].
 enum Index {
     /// The slots were locked together.
     Sorted(Box<SlotIndex>),
@@ -52,20 +52,20 @@ fn partition(data: &Dataset, (db, slot): DbSlot) -> DbSlot {
 #[derive(Debug)]
 pub struct SlotBusy;
 
-impl<'a> Guards<'a> {
+impl<'a> SlotGuards<'a> {
     #[inline]
-    pub fn none() -> Guards<'a> {
-        Guards::Many(Many::default())
+    pub fn none() -> SlotGuards<'a> {
+        SlotGuards::Many(Many::default())
     }
 
     /// Locks one slot. Set `writes` if the command may modify it.
     #[inline]
-    pub fn one(data: &'a Dataset, place: DbSlot, writes: bool) -> Result<Guards<'a>, SlotBusy> {
-        Ok(Guards::One(lock_slot(data, place, writes)?))
+    pub fn one(data: &'a Dataset, place: DbSlot, writes: bool) -> Result<SlotGuards<'a>, SlotBusy> {
+        Ok(SlotGuards::One(lock_slot(data, place, writes)?))
     }
 
     /// Locks all `places`, in order.
-    pub fn all(data: &'a Dataset, places: &mut Vec<DbSlot>, writes: bool) -> Result<Guards<'a>, SlotBusy> {
+    pub fn all(data: &'a Dataset, places: &mut Vec<DbSlot>, writes: bool) -> Result<SlotGuards<'a>, SlotBusy> {
         for place in places.iter_mut() {
         *place = partition(data, *place);
         }
@@ -75,7 +75,7 @@ impl<'a> Guards<'a> {
             places.dedup();
         }
         if let [place] = places[..] {
-            return Guards::one(data, place, writes);
+            return SlotGuards::one(data, place, writes);
         }
         debug_assert!(places.is_sorted_by(|&a, &b| rank(a) < rank(b)), "slots are locked out of order");
         let mut guards = Vec::with_capacity(places.len());
@@ -85,28 +85,28 @@ impl<'a> Guards<'a> {
         if writes {
             guards.iter_mut().for_each(|(_, guard)| guard.ensure_saved());
         }
-        Ok(Guards::Many(Many { guards, index: index.map(Index::Sorted), focus: None }))
+        Ok(SlotGuards::Many(Many { guards, index: index.map(Index::Sorted), focus: None }))
     }
 
     /// Converts `One` to `Many`, so that more slots can be locked.
     fn many(&mut self) -> &mut Many<'a> {
-        if let Guards::One(..) = self
-            && let Guards::One(guard) = std::mem::replace(self, Guards::none())
+        if let SlotGuards::One(..) = self
+            && let SlotGuards::One(guard) = std::mem::replace(self, SlotGuards::none())
         {
             let guards = vec![((guard.db_index(), guard.slot()), guard)];
-            *self = Guards::Many(Many { guards, index: None, focus: None });
+            *self = SlotGuards::Many(Many { guards, index: None, focus: None });
         }
         match self {
-            Guards::Many(many) => many,
-            Guards::One(..) => unreachable!("converted above"),
+            SlotGuards::Many(many) => many,
+            SlotGuards::One(..) => unreachable!("converted above"),
         }
     }
 
     /// Calls `f` for each locked slot.
     pub(super) fn each_mut(&mut self, f: impl FnMut(&mut SlotGuard<'a>)) {
         match self {
-            Guards::One(guard) => std::iter::once(guard).for_each(f),
-            Guards::Many(many) => many.guards.iter_mut().map(|(_, guard)| guard).for_each(f),
+            SlotGuards::One(guard) => std::iter::once(guard).for_each(f),
+            SlotGuards::Many(many) => many.guards.iter_mut().map(|(_, guard)| guard).for_each(f),
         }
     }
 
@@ -121,14 +121,14 @@ impl<'a> Guards<'a> {
         key: &[u8],
     ) -> &mut SlotGuard<'a> {
         match self {
-            Guards::One(guard) => {
+            SlotGuards::One(guard) => {
                 debug_assert!(
                     guard.slot() == partition(data, (db, Slot::of(key))).1,
                     "the key is not in the locked slot"
                 );
                 guard
             }
-            Guards::Many(many) => many.of(data, on_demand, db, key),
+            SlotGuards::Many(many) => many.of(data, on_demand, db, key),
         }
     }
 }
@@ -157,7 +157,7 @@ impl<'a> Many<'a> {
         }
     }
 
-    /// See [`Guards::of`].
+    /// See [`SlotGuards::of`].
     #[inline]
     fn of(
         &mut self,
@@ -205,7 +205,7 @@ impl<'a> Keys<'a> {
     /// Requires: no slot is locked.
     #[inline]
     pub(crate) fn lock_one(&mut self, slot: Slot) -> Result<(), SlotBusy> {
-        self.guards = Guards::one(self.data, (self.db, slot), self.rules.writes)?;
+        self.guards = SlotGuards::one(self.data, (self.db, slot), self.rules.writes)?;
         Ok(())
     }
 
@@ -213,7 +213,7 @@ impl<'a> Keys<'a> {
     ///
     /// Requires: no slot is locked.
     pub fn lock_many(&mut self, places: &mut Vec<DbSlot>) -> Result<(), SlotBusy> {
-        self.guards = Guards::all(self.data, places, self.rules.writes)?;
+        self.guards = SlotGuards::all(self.data, places, self.rules.writes)?;
         Ok(())
     }
 
@@ -221,16 +221,16 @@ impl<'a> Keys<'a> {
     pub fn is_locked(&self, place: DbSlot) -> bool {
         let place = partition(self.data, place);
         match &self.guards {
-            Guards::One(guard) => place == (guard.db_index(), guard.slot()),
-            Guards::Many(many) => many.find(place).is_ok(),
+            SlotGuards::One(guard) => place == (guard.db_index(), guard.slot()),
+            SlotGuards::Many(many) => many.find(place).is_ok(),
         }
     }
 
     /// Returns the first slot of the locked partition, if it is the only one.
     pub fn only_slot(&self) -> Option<Slot> {
         match &self.guards {
-            Guards::One(guard) => Some(guard.slot()),
-            Guards::Many(many) => match &many.guards[..] {
+            SlotGuards::One(guard) => Some(guard.slot()),
+            SlotGuards::Many(many) => match &many.guards[..] {
                 [((_, slot), _)] => Some(*slot),
                 _ => None,
             },
@@ -239,8 +239,8 @@ impl<'a> Keys<'a> {
 
     pub(crate) fn is_any_locked(&self) -> bool {
         match &self.guards {
-            Guards::One(..) => true,
-            Guards::Many(many) => !many.guards.is_empty(),
+            SlotGuards::One(..) => true,
+            SlotGuards::Many(many) => !many.guards.is_empty(),
         }
     }
 
@@ -260,7 +260,7 @@ impl<'a> Keys<'a> {
     #[inline]
     pub fn focus(&mut self, slot: Option<Slot>) {
         let db = self.db;
-        if let Guards::Many(many) = &mut self.guards
+        if let SlotGuards::Many(many) = &mut self.guards
             && !self.is_exclusive
         {
             many.focus = slot.and_then(|slot| many.find(partition(self.data, (db, slot))).ok());
@@ -271,7 +271,7 @@ impl<'a> Keys<'a> {
     /// [`Keys::focus`] with `None` afterwards.
     #[inline]
     pub fn focus_on(&mut self, key: &[u8]) {
-        if let Guards::Many(_) = &self.guards {
+        if let SlotGuards::Many(_) = &self.guards {
             self.focus(Some(Slot::of(key)));
         }
     }
@@ -280,7 +280,7 @@ impl<'a> Keys<'a> {
     pub fn unlock(&mut self) {
         self.record_changes();
         self.is_unbounded |= self.is_any_locked();
-        self.guards = Guards::none();
+        self.guards = SlotGuards::none();
     }
 
     /// Allows the following commands to write. Running snapshots save the locked slots first.

@@ -9,30 +9,30 @@
 //! A handler can therefore access its key repeatedly without inflating the count. Under an LRM policy, only a recorded
 //! change is a use.
 
-use super::{Keys, Rules};
+use super::{Keys, LookupRules};
 
 /// The last two arguments that the running command used as keys, enough for a source and a destination. They are
 /// identified by address, because a key passed twice counts as two uses.
 #[derive(Default)]
-pub(super) struct Uses([usize; 2]);
+pub(super) struct RecentKeyUses([usize; 2]);
 
-impl Uses {
+impl RecentKeyUses {
     /// Returns the access bits of a key after a lookup.
     #[inline]
-    pub(super) fn lookup(&mut self, key: &[u8], bits: u32, rules: &Rules, rng: &mut fastrand::Rng) -> u32 {
+    pub(super) fn lookup(&mut self, key: &[u8], bits: u32, rules: &LookupRules, rng: &mut fastrand::Rng) -> u32 {
         self.note(key);
         if rules.touches { rules.access.read(bits, rng) } else { bits }
     }
 
     /// Returns the access bits of a key after write access.
     #[inline]
-    pub(super) fn write(&mut self, key: &[u8], bits: u32, rules: &Rules, rng: &mut fastrand::Rng) -> u32 {
+    pub(super) fn write(&mut self, key: &[u8], bits: u32, rules: &LookupRules, rng: &mut fastrand::Rng) -> u32 {
         if self.0.contains(&key.as_ptr().addr()) { bits } else { self.lookup(key, bits, rules, rng) }
     }
 
     /// Returns the access bits of a new key.
     #[inline]
-    pub(super) fn creation(&mut self, key: &[u8], rules: &Rules) -> u32 {
+    pub(super) fn creation(&mut self, key: &[u8], rules: &LookupRules) -> u32 {
         self.note(key);
         rules.access.created()
     }
@@ -48,6 +48,6 @@ impl Keys<'_> {
     /// twice.
     #[inline]
     pub fn begin_next_use(&mut self) {
-        self.uses = Uses::default();
+        self.uses = RecentKeyUses::default();
     }
 }

@@ -38,7 +38,7 @@ pub(super) enum Pressure {
 
 /// Memory usage within one cgroup limit, excluding work in progress.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct GroupMemory {
+pub(super) struct CgroupMemory {
     pub limit_bytes: u64,
     /// What eviction cannot free: other processes, the kernel, files in a tmpfs, buffers and scripts.
     pub fixed_bytes: u64,
@@ -48,7 +48,7 @@ pub(super) struct GroupMemory {
     pub resident_bytes: u64,
 }
 
-impl GroupMemory {
+impl CgroupMemory {
     pub(crate) fn pressure(&self) -> Pressure {
         match self.resident_bytes {
             bytes if bytes > self.room_bytes(OVERFULL_PERCENT) => Pressure::Overfull,
@@ -95,7 +95,7 @@ mod tests {
 
     fn ceiling_mb(fixed_mb: u64, used_mb: u64, resident_mb: u64) -> u64 {
         let (fixed_bytes, used_bytes, resident_bytes) = (fixed_mb * MB, used_mb * MB, resident_mb * MB);
-        GroupMemory { limit_bytes: 1000 * MB, fixed_bytes, used_bytes, resident_bytes }.ceiling_bytes(0, None)
+        CgroupMemory { limit_bytes: 1000 * MB, fixed_bytes, used_bytes, resident_bytes }.ceiling_bytes(0, None)
             / MB
     }
 
@@ -111,7 +111,7 @@ mod tests {
     fn the_ceiling_of_a_full_group_follows_deletions_but_not_its_own_evictions() {
         let ceiling_mb = |used_mb| {
             let (used_bytes, resident_bytes) = (used_mb * MB, 920 * MB);
-            let group = GroupMemory { limit_bytes: 1000 * MB, fixed_bytes: 0, used_bytes, resident_bytes };
+            let group = CgroupMemory { limit_bytes: 1000 * MB, fixed_bytes: 0, used_bytes, resident_bytes };
             group.ceiling_bytes(840 * MB, None) / MB
         };
         assert_eq!([839, 750].map(ceiling_mb), [840, 770]);
@@ -119,7 +119,7 @@ mod tests {
 
     #[test]
     fn an_excess_is_evicted_once() {
-        let evicted = GroupMemory {
+        let evicted = CgroupMemory {
             limit_bytes: 1000 * MB,
             fixed_bytes: 0,
             used_bytes: 830 * MB,

@@ -1,7 +1,7 @@
 //! Bounds the growth of resident memory in a container, even if the next sample or a defragmentation pass is late.
 
 use super::ceiling::percent_of;
-use super::{Limit, Plan, Sample, URGENT_PERCENT};
+use super::{CgroupLimit, Plan, Sample, URGENT_PERCENT};
 
 /// Writes may always fill a cgroup to this percentage of its limit.
 const FREE_GROWTH_PERCENT: u64 = 95;
@@ -21,7 +21,7 @@ impl GrowthLimit {
         let is_urgent = plan.pass.is_some_and(|pace| pace.cpu_percent == URGENT_PERCENT);
         let is_freeing = is_urgent || plan.purges_all_threads || sample.is_purging;
         if !is_freeing || sample.now_ms - self.set_at_ms >= MAX_WAIT_MS {
-            let in_group = |&Limit { bytes, foreign_bytes }: &Limit| {
+            let in_group = |&CgroupLimit { bytes, foreign_bytes }: &CgroupLimit| {
                 let room_bytes = bytes.saturating_sub(foreign_bytes + sample.resident_bytes);
                 let free_bytes = percent_of(bytes, FREE_GROWTH_PERCENT).saturating_sub(foreign_bytes);
                 free_bytes.max(sample.resident_bytes + room_bytes / ROOM_FRACTION)
@@ -42,7 +42,7 @@ mod tests {
     fn writes_wait_only_while_waste_is_freed_and_not_for_long() {
         let mut limit = GrowthLimit::default();
         let mut plan = |now_ms, resident_bytes, is_purging| {
-            let (limits, mut plan) = (vec![Limit { bytes: 1000, foreign_bytes: 100 }], Plan::default());
+            let (limits, mut plan) = (vec![CgroupLimit { bytes: 1000, foreign_bytes: 100 }], Plan::default());
             limit
                 .plan(&Sample { now_ms, resident_bytes, is_purging, limits, ..Sample::default() }, &mut plan);
             (plan.resident_limit_bytes, plan.resumes_writes)

@@ -16,14 +16,14 @@ mod work;
 #[cfg(test)]
 mod simulation;
 
-pub use passes::{Help, Pace, URGENT_PERCENT};
+pub use passes::{DefragAssist, DefragPace, URGENT_PERCENT};
 
-use crate::AtLimit;
-use ceiling::{GroupMemory, Pressure, TIGHT_PERCENT, percent_of};
+use crate::MemoryLimitAction;
+use ceiling::{CgroupMemory, Pressure, TIGHT_PERCENT, percent_of};
 use config::Settings;
 use growth::GrowthLimit;
 use passes::{Schedule, Usage};
-use purges::Purges;
+use purges::PurgeSchedule;
 use std::time::Duration;
 use work::WorkLimits;
 
@@ -39,7 +39,7 @@ const WARNING_INTERVAL_MS: i64 = 3_600_000;
 
 /// The memory limit of one cgroup.
 #[derive(Clone, Copy, Debug)]
-pub struct Limit {
+pub struct CgroupLimit {
     pub bytes: u64,
     /// Memory charged to the cgroup that does not belong to this process.
     pub foreign_bytes: u64,
@@ -62,7 +62,7 @@ pub struct Sample {
     pub resident_bytes: u64,
     /// The machine's physical memory, or 0 if unknown.
     pub machine_bytes: u64,
-    pub limits: Vec<Limit>,
+    pub limits: Vec<CgroupLimit>,
     /// The memory of clients, scripts and the replication backlog.
     pub buffer_bytes: u64,
     /// Queued client messages, pending frees, Lua, and a backlog kept only in case a replica connects. None of this
@@ -85,7 +85,7 @@ pub struct Sample {
     pub is_written: bool,
     pub is_loading: bool,
     pub is_replica: bool,
-    pub at_limit: AtLimit,
+    pub at_limit: MemoryLimitAction,
     /// Eviction must continue, because `maxmemory` was lowered or a command's eviction time ran out.
     pub is_eviction_unfinished: bool,
     /// Writes are paused because a command found resident memory above [`Plan::resident_limit_bytes`].
@@ -108,13 +108,13 @@ impl Sample {
     }
 
     /// Returns the memory in a group, as if there were no work in progress.
-    fn group(&self, limit: Limit) -> GroupMemory {
+    fn group(&self, limit: CgroupLimit) -> CgroupMemory {
         let used_bytes = self.used_bytes.saturating_sub(self.work_bytes());
         let resident_bytes = self.resident_bytes.saturating_sub(self.work_bytes());
         let buffer_bytes = (self.buffer_bytes + self.queued_bytes).min(used_bytes);
         // A buffer takes no physical memory before it is filled.
         let filled_bytes = buffer_bytes.saturating_sub(used_bytes.saturating_sub(resident_bytes));
-        GroupMemory {
+        CgroupMemory {
             limit_bytes: limit.bytes,
             fixed_bytes: limit.foreign_bytes + filled_bytes,
             used_bytes: used_bytes - buffer_bytes,
@@ -122,15 +122,15 @@ impl Sample {
         }
     }
 
-    fn groups(&self) -> impl Iterator<Item = GroupMemory> {
+    fn groups(&self) -> impl Iterator<Item = CgroupMemory> {
         self.limits.iter().map(|&limit| self.group(limit))
     }
 
     /// Returns the pressure in the fullest cgroup. Work in progress can raise it to `Tight`, but not to `Overfull`,
     /// which blocks commands.
     fn container_pressure(&self) -> Pressure {
-        let pressure = |group: GroupMemory| {
-            let with_work = GroupMemory { fixed_bytes: group.fixed_bytes + self.work_bytes(), ..group };
+        let pressure = |group: CgroupMemory| {
+            let with_work = CgroupMemory { fixed_bytes: group.fixed_bytes + self.work_bytes(), ..group };
             group.pressure().max(with_work.pressure().min(Pressure::Tight))
         };
         self.groups().map(pressure).fold(Pressure::Low, Pressure::max)
@@ -175,7 +175,7 @@ pub struct Plan {
     /// A cluster bus link is closed if its send queue exceeds this, unless `cluster-link-sendbuf-limit` is set.
     pub link_limit_bytes: Option<u64>,
     /// The pace of the defragmentation pass, or `None` if no pass should run.
-    pub pass: Option<Pace>,
+    pub pass: Option<DefragPace>,
     /// All threads must give their free pages back, and a purge in the background follows.
     pub purges_all_threads: bool,
     /// The time until the next sample.
@@ -189,11 +189,11 @@ pub struct Plan {
 pub struct Policy {
     /// The baseline waste (resident minus used memory) of the process without keys.
     empty_waste_bytes: u64,
-    purges: Purges,
+    purges: PurgeSchedule,
     schedule: Schedule,
     /// A defragmentation pass begins after the current purge, if enough waste remains.
     is_pass_due: bool,
-    /// [`GroupMemory::used_bytes`] when the container became overfull, or when a pass has ended since.
+    /// [`CgroupMemory::used_bytes`] when the container became overfull, or when a pass has ended since.
     overfull_used_bytes: Option<u64>,
     /// The last ceiling, without buffers.
     key_ceiling_bytes: u64,
@@ -284,7 +284,7 @@ impl Policy {
         let used_bytes = sample.groups().next().map(|group| group.used_bytes);
         self.overfull_used_bytes =
             self.overfull_used_bytes.or(used_bytes).filter(|_| pressure == Pressure::Overfull);
-        let may_evict = sample.at_limit == AtLimit::Evict;
+        let may_evict = sample.at_limit == MemoryLimitAction::Evict;
         let for_keys = sample
             .groups()
             .map(|group| group.ceiling_bytes(self.key_ceiling_bytes, self.overfull_used_bytes))
@@ -313,7 +313,7 @@ impl Policy {
 
 fn interval(sample: &Sample, is_near: bool, settings: &Settings) -> Duration {
     // Each command interrupts the eviction of the `memory` thread until the next sample.
-    let is_evicting = sample.is_eviction_unfinished && sample.at_limit == AtLimit::Evict;
+    let is_evicting = sample.is_eviction_unfinished && sample.at_limit == MemoryLimitAction::Evict;
     // A snapshot can grow while writes wait for it, or with the first write of a burst.
     if is_evicting
         || sample.is_outgrown

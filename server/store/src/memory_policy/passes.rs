@@ -10,7 +10,7 @@ use config::Settings;
 pub const URGENT_PERCENT: u32 = 100;
 
 /// How long waste must persist before a pass starts under low pressure. A purge may release it in the meantime.
-const PATIENCE_MS: i64 = 1000;
+const MIN_WASTE_AGE_MS: i64 = 1000;
 const FIRST_RETRY_MS: i64 = 1000;
 const LAST_RETRY_MS: i64 = 1024 * FIRST_RETRY_MS;
 /// The new waste that starts a pass under [`Pressure::Tight`]. Steady eviction leaves about this much free.
@@ -19,25 +19,25 @@ const OVERFULL_WASTE_PERCENT: f64 = 2.0;
 
 /// How fast a pass runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Pace {
+pub struct DefragPace {
     /// The share of a core for the `memory` thread.
     pub cpu_percent: u32,
     /// Applies only at [`URGENT_PERCENT`].
-    pub help: Help,
+    pub help: DefragAssist,
 }
 
 /// How much a command helps an urgent pass.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Help {
+pub struct DefragAssist {
     /// The number of allocations that the pass must visit for each evicted key.
     pub visits_per_eviction: usize,
     pub at_most_ms: u64,
 }
 
 /// At this rate, a pass completes before a sixteenth of the keys have been evicted.
-const USUAL_HELP: Help = Help { visits_per_eviction: 16, at_most_ms: 1 };
+const USUAL_HELP: DefragAssist = DefragAssist { visits_per_eviction: 16, at_most_ms: 1 };
 /// In an overfull container, clients must wait for the end of the pass.
-const OVERFULL_HELP: Help = Help { visits_per_eviction: 256, at_most_ms: 64 };
+const OVERFULL_HELP: DefragAssist = DefragAssist { visits_per_eviction: 256, at_most_ms: 64 };
 
 /// The process's used and wasted memory.
 #[derive(Clone, Copy, Default, Debug)]
@@ -118,7 +118,7 @@ impl Schedule {
             self.wanted_since_ms = None;
             return false;
         }
-        if pressure == Pressure::Low && now_ms - *self.wanted_since_ms.get_or_insert(now_ms) < PATIENCE_MS {
+        if pressure == Pressure::Low && now_ms - *self.wanted_since_ms.get_or_insert(now_ms) < MIN_WASTE_AGE_MS {
             return false;
         }
         let longer_ms = (4 * self.retry_delay_ms).clamp(FIRST_RETRY_MS, LAST_RETRY_MS);
@@ -134,7 +134,7 @@ impl Schedule {
     }
 
     /// Returns the pace of the running pass.
-    pub(super) fn pace(&self, usage: Usage, pressure: Pressure, settings: &Settings) -> Pace {
+    pub(super) fn pace(&self, usage: Usage, pressure: Pressure, settings: &Settings) -> DefragPace {
         let cpu_percent = if settings.defrag_always {
             settings.defrag_cpu_max_percent
         } else if self.is_urgent(usage, pressure) {
@@ -142,7 +142,7 @@ impl Schedule {
         } else {
             usage.cpu_percent(settings)
         };
-        Pace { cpu_percent, help: if pressure == Pressure::Overfull { OVERFULL_HELP } else { USUAL_HELP } }
+        DefragPace { cpu_percent, help: if pressure == Pressure::Overfull { OVERFULL_HELP } else { USUAL_HELP } }
     }
 
     /// Whether the pass must run without pauses: the container is overfull, or memory is tight and the process has

@@ -7,14 +7,14 @@ use super::passes::Usage;
 /// Near a limit, purge whenever waste has grown by `1 / NEAR_LIMIT_FRACTION` of resident memory.
 const NEAR_LIMIT_FRACTION: u64 = 64;
 /// How long memory must stay free before a routine purge, so that short-lived buffers do not trigger one.
-const PATIENCE_MS: i64 = 300;
+const MIN_WASTE_AGE_MS: i64 = 300;
 /// The minimum amount of free memory that justifies a purge.
 const MIN_BYTES: u64 = 4 << 20;
 /// Free memory must also exceed `1 / MIN_FRACTION` of used memory.
 const MIN_FRACTION: u64 = 16;
 
 #[derive(Default)]
-pub(super) struct Purges {
+pub(super) struct PurgeSchedule {
     /// The least waste since the last [`Decision::Purge`](super::Decision::Purge).
     least_waste_bytes: u64,
     /// Free memory that the last purge could not release, because it shares pages with live allocations.
@@ -25,7 +25,7 @@ pub(super) struct Purges {
     was_purging: bool,
 }
 
-impl Purges {
+impl PurgeSchedule {
     /// Returns whether free pages must be released immediately. Must be called for each sample.
     pub(crate) fn is_due_near_limit(&mut self, usage: Usage, pressure: Pressure, is_purged: bool) -> bool {
         self.least_waste_bytes =
@@ -51,7 +51,7 @@ impl Purges {
         self.fixed_bytes = self.fixed_bytes.min(free_bytes);
         let is_large = free_bytes - self.fixed_bytes > MIN_BYTES.max(used_bytes / MIN_FRACTION);
         self.large_since_ms = self.large_since_ms.or(Some(now_ms)).filter(|_| is_large);
-        let is_due = self.large_since_ms.is_some_and(|since_ms| now_ms - since_ms >= PATIENCE_MS);
+        let is_due = self.large_since_ms.is_some_and(|since_ms| now_ms - since_ms >= MIN_WASTE_AGE_MS);
         // The purge may end before the next call.
         self.was_purging = is_due;
         self.before_purge = (used_bytes, free_bytes);
@@ -65,9 +65,9 @@ mod tests {
 
     /// Returns a function that takes the used and the resident megabytes of one sample after the other.
     fn purges() -> impl FnMut(u64, u64, bool) -> bool {
-        let (mut purges, mut now_ms) = (Purges::default(), 0);
+        let (mut purges, mut now_ms) = (PurgeSchedule::default(), 0);
         move |used_mb, resident_mb, is_purging| {
-            now_ms += PATIENCE_MS;
+            now_ms += MIN_WASTE_AGE_MS;
             let (used_bytes, resident_bytes) = (used_mb << 20, resident_mb << 20);
             purges.is_due(&Sample { used_bytes, resident_bytes, is_purging, now_ms, ..Sample::default() })
         }

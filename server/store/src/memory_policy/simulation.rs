@@ -64,7 +64,7 @@ impl Node {
             now_ms: self.now_ms,
             used_bytes,
             resident_bytes: EMPTY_BYTES + used_bytes + self.free_bytes + self.gap_bytes,
-            limits: vec![Limit { bytes: LIMIT_BYTES, foreign_bytes: 0 }],
+            limits: vec![CgroupLimit { bytes: LIMIT_BYTES, foreign_bytes: 0 }],
             lag_bytes: self.lag_bytes,
             snapshot_bytes,
             pass: match self.unvisited_bytes {
@@ -74,7 +74,7 @@ impl Node {
             },
             is_written: self.is_written,
             is_purged,
-            at_limit: AtLimit::Evict,
+            at_limit: MemoryLimitAction::Evict,
             ..Sample::default()
         }
     }
@@ -215,7 +215,7 @@ fn the_snapshot_of_a_replica_is_given_up_at_once_and_then_holds_no_writes() {
         Decision::Plan(plan) => (plan.snapshot_limit_bytes, plan.gives_up_snapshot),
         Decision::Purge => panic!("there is no waste"),
     };
-    let full = Sample { snapshot_bytes: Some(11 * MB), at_limit: AtLimit::Evict, ..Sample::default() };
+    let full = Sample { snapshot_bytes: Some(11 * MB), at_limit: MemoryLimitAction::Evict, ..Sample::default() };
     assert_eq!(plan(&full), (Some(10 * MB), false));
     assert_eq!(plan(&Sample { is_replica: true, ..full.clone() }), (Some(10 * MB), true));
     assert_eq!(plan(&Sample { is_snapshot_given_up: true, ..full }), (None, false));
@@ -242,7 +242,7 @@ fn a_snapshot_that_shrinks_is_not_given_up_if_its_memory_stays_resident() {
     let mut sample = Sample {
         machine_bytes: 1000 * MB,
         resident_bytes: 945 * MB,
-        at_limit: AtLimit::Evict,
+        at_limit: MemoryLimitAction::Evict,
         ..Sample::default()
     };
     for snapshot_mb in (100..200).rev() {
@@ -263,7 +263,7 @@ fn a_link_of_the_bus_may_use_the_room_that_the_keys_leave() {
             used_bytes,
             resident_bytes: used_bytes,
             bus_bytes,
-            at_limit: AtLimit::Evict,
+            at_limit: MemoryLimitAction::Evict,
             ..Sample::default()
         };
         let Decision::Plan(plan) = Policy::new(&sample).decide(&sample, &settings) else {

@@ -4,7 +4,7 @@
 //! be disconnected.
 
 use super::ceiling::{OVERFULL_PERCENT, percent_of};
-use super::{Limit, Plan, Sample};
+use super::{CgroupLimit, Plan, Sample};
 use config::Settings;
 
 /// The percentage of the limit that is always available to each kind of work.
@@ -40,10 +40,10 @@ impl WorkLimits {
             lag_room.filter(|&room| sample.lag_bytes > room).map(|room| room.max(sample.lag_bytes / 2));
         let snapshot_bytes = sample.snapshot_bytes.unwrap_or(0);
         let machine =
-            Some(Limit { bytes: sample.machine_bytes, foreign_bytes: 0 }).filter(|limit| limit.bytes > 0);
+            Some(CgroupLimit { bytes: sample.machine_bytes, foreign_bytes: 0 }).filter(|limit| limit.bytes > 0);
         let limits = || sample.limits.iter().copied().chain(machine);
         let has_no_room =
-            |&limit: &Limit| sample.bus_bytes > room_bytes(sample, limit, sample.bus_bytes + snapshot_bytes);
+            |&limit: &CgroupLimit| sample.bus_bytes > room_bytes(sample, limit, sample.bus_bytes + snapshot_bytes);
         let by_room = limits().filter(has_no_room).map(|limit| percent_of(limit.bytes, MIN_ROOM_PERCENT) / 2);
         let by_maxmemory =
             (settings.maxmemory_bytes > 0).then(|| settings.maxmemory_bytes.max(MIN_LINK_BYTES));
@@ -63,7 +63,7 @@ impl WorkLimits {
         let max_wait_ms = if sample.is_snapshot_for_tools { MAX_WAIT_FOR_TOOL_MS } else { MAX_WAIT_MS };
         let has_stalled =
             self.stalled_since_ms.is_some_and(|since_ms| sample.now_ms - since_ms >= max_wait_ms);
-        let is_critical = |limit: Limit| {
+        let is_critical = |limit: CgroupLimit| {
             limit.foreign_bytes + sample.resident_bytes > percent_of(limit.bytes, CRITICAL_PERCENT)
         };
         // A replica cannot pause its master's writes, so it aborts the snapshot immediately.
@@ -72,7 +72,7 @@ impl WorkLimits {
 }
 
 /// Returns how much memory one kind of work may use under `limit`, given that it currently uses `own_bytes`.
-fn room_bytes(sample: &Sample, limit: Limit, own_bytes: u64) -> u64 {
+fn room_bytes(sample: &Sample, limit: CgroupLimit, own_bytes: u64) -> u64 {
     let other_bytes = limit.foreign_bytes + sample.resident_bytes.saturating_sub(own_bytes);
     let left_bytes = percent_of(limit.bytes, OVERFULL_PERCENT).saturating_sub(other_bytes);
     left_bytes.max(percent_of(limit.bytes, MIN_ROOM_PERCENT))

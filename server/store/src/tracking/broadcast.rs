@@ -14,26 +14,26 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use threads::MAX_IO_THREADS;
 use threads::sync::io_thread_index;
 
-/// The index in `collected` for background changes made under a [`Round`].
-const OF_ROUND: usize = MAX_IO_THREADS;
+/// The index in `collected` for background changes made under a [`BroadcastBatch`].
+const BACKGROUND_INDEX: usize = MAX_IO_THREADS;
 /// The overhead per collected key: its reference counts, and its entry in a half-full B-tree node.
 const ARC_BYTES: usize = 16;
 const PLACE_BYTES: usize = 2 * size_of::<(Arc<[u8]>, Option<u64>)>();
 
 thread_local! {
-    static IS_IN_ROUND: Cell<bool> = const { Cell::new(false) };
+    static IS_BATCHING: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Batches a background thread's BCAST invalidations, and sends them when dropped.
-pub struct Round<'a> {
+pub struct BroadcastBatch<'a> {
     tracking: &'a Tracking,
     mailboxes: &'a Mailboxes,
 }
 
-impl Drop for Round<'_> {
+impl Drop for BroadcastBatch<'_> {
     fn drop(&mut self) {
-        IS_IN_ROUND.set(false);
-        self.tracking.broadcast(self.mailboxes, OF_ROUND);
+        IS_BATCHING.set(false);
+        self.tracking.broadcast(self.mailboxes, BACKGROUND_INDEX);
     }
 }
 
@@ -46,25 +46,25 @@ struct Listener {
 }
 
 /// The changes that have not been sent yet.
-struct Collected {
+struct PendingBroadcast {
     /// The changed keys, each with its writer's client ID if only that client changed it.
     keys: BTreeMap<Arc<[u8]>, Option<u64>>,
     receipts: Vec<Arc<Receipt>>,
     charge: Charge,
 }
 
-impl Default for Collected {
-    fn default() -> Collected {
-        Collected { keys: BTreeMap::new(), receipts: Vec::new(), charge: QUEUED.charge(0) }
+impl Default for PendingBroadcast {
+    fn default() -> PendingBroadcast {
+        PendingBroadcast { keys: BTreeMap::new(), receipts: Vec::new(), charge: QUEUED.charge(0) }
     }
 }
 
 pub(super) struct Broadcasts {
     prefixes: RwLock<BTreeMap<Box<[u8]>, Vec<Listener>>>,
     prefix_count: AtomicUsize,
-    /// One buffer per IO thread, plus one at [`OF_ROUND`]. A background thread without a [`Round`] uses the first IO
+    /// One buffer per IO thread, plus one at [`BACKGROUND_INDEX`]. A background thread without a [`BroadcastBatch`] uses the first IO
     /// thread's buffer.
-    collected: Box<[Mutex<Collected>]>,
+    collected: Box<[Mutex<PendingBroadcast>]>,
 }
 
 impl Default for Broadcasts {
@@ -72,7 +72,7 @@ impl Default for Broadcasts {
         Broadcasts {
             prefixes: RwLock::default(),
             prefix_count: AtomicUsize::new(0),
-            collected: (0..=OF_ROUND).map(|_| Mutex::default()).collect(),
+            collected: (0..=BACKGROUND_INDEX).map(|_| Mutex::default()).collect(),
         }
     }
 }
@@ -125,7 +125,7 @@ impl Broadcasts {
         if keys.is_empty() {
             return;
         }
-        let thread = if IS_IN_ROUND.get() { OF_ROUND } else { io_thread_index() };
+        let thread = if IS_BATCHING.get() { BACKGROUND_INDEX } else { io_thread_index() };
         let mut collected = self.collected[thread].lock();
         let is_first = collected.keys.is_empty();
         let known_keys = &mut collected.keys;
@@ -145,7 +145,7 @@ impl Broadcasts {
             collected.receipts.push(receipt);
         }
         drop(collected);
-        if is_first && thread != OF_ROUND {
+        if is_first && thread != BACKGROUND_INDEX {
             mailboxes.post(thread, Mail::Broadcast);
         }
     }
@@ -154,21 +154,21 @@ impl Broadcasts {
 impl Tracking {
     /// Batches this background thread's BCAST invalidations until the result is dropped, then sends one message per
     /// prefix.
-    pub fn begin_round<'a>(&'a self, mailboxes: &'a Mailboxes) -> Round<'a> {
-        IS_IN_ROUND.set(true);
-        Round { tracking: self, mailboxes }
+    pub fn begin_broadcast_batch<'a>(&'a self, mailboxes: &'a Mailboxes) -> BroadcastBatch<'a> {
+        IS_BATCHING.set(true);
+        BroadcastBatch { tracking: self, mailboxes }
     }
 
     /// Sends what all threads have collected.
     pub(super) fn broadcast_all(&self, mailboxes: &Mailboxes) {
-        for thread in 0..=OF_ROUND {
+        for thread in 0..=BACKGROUND_INDEX {
         self.broadcast(mailboxes, thread);
         }
     }
 
     /// Sends the changed keys that a thread has collected to the clients with BCAST.
     pub fn broadcast(&self, mailboxes: &Mailboxes, thread: usize) {
-        let Collected { keys, receipts, charge: _charge } =
+        let PendingBroadcast { keys, receipts, charge: _charge } =
             std::mem::take(&mut *self.broadcasts.collected[thread].lock());
         if keys.is_empty() {
             return;

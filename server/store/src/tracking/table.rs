@@ -163,7 +163,7 @@ impl Tracking {
     }
 
     /// Whether [`Tracking::tidy`] has something to do.
-    pub fn is_untidy(&self, max_keys: usize) -> bool {
+    pub fn needs_tidying(&self, max_keys: usize) -> bool {
         let table = &self.table;
         max_keys > 0 && table.keys() > max_keys
             || table.has_departures.load(Relaxed)
