@@ -63,7 +63,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use store::{Dataset, Publication};
-use threads::{ExclusiveProof, PartMutex};
+use threads::{ExclusiveProof, ComponentMutex};
 use tokio::sync::mpsc as tokio_mpsc;
 
 /// The default offset of the bus port from the client port.
@@ -82,7 +82,7 @@ pub struct Cluster {
     mailboxes: Arc<Mailboxes>,
     tls: Arc<Tls>,
     replication: Arc<Replication>,
-    core: PartMutex<Core>,
+    core: ComponentMutex<Core>,
     routing: ArcSwap<Routing>,
     /// Actions that concern sockets, for the bus thread.
     to_bus: tokio_mpsc::UnboundedSender<BusRequest>,
@@ -156,7 +156,7 @@ impl Cluster {
             routing: ArcSwap::from_pointee(routing),
             has_transfers: AtomicBool::new(has_transfers),
             is_synchronous: AtomicBool::new(false),
-            core: PartMutex::new(core),
+            core: ComponentMutex::new(core),
             to_bus,
             bus_end: Mutex::new(Some(bus_end)),
             links: LinkStates::default(),

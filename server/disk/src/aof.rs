@@ -44,7 +44,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use store::Dataset;
-use threads::{Bell, ExclusiveProof, Locked, PartMutex};
+use threads::{WakeSignal, ExclusiveProof, OrderedGuard, ComponentMutex};
 use write_log::ReplyGate;
 use writing::OpenAof;
 
@@ -58,13 +58,13 @@ pub struct Aof {
     saves: Arc<SaveState>,
     snapshots: Arc<Snapshots>,
     replies: ReplyGate,
-    core: PartMutex<Option<OpenAof>>,
+    core: ComponentMutex<Option<OpenAof>>,
     /// Held during a sync. The `aof-sync` thread syncs without holding `core`; other threads hold both locks.
-    syncing: PartMutex<()>,
+    syncing: ComponentMutex<()>,
     /// Wakes the `aof` thread.
-    write_bell: Bell,
+    write_wakeup: WakeSignal,
     /// Wakes the `aof-sync` thread.
-    sync_bell: Bell,
+    sync_wakeup: WakeSignal,
     /// Wakes the IO threads that [pause](Aof::pause_for_sync).
     sync_ended: (Mutex<()>, Condvar),
     /// The offset up to which the log is synced, plus 1. 0 if no file is open.
@@ -125,8 +125,8 @@ impl Aof {
             replies: Default::default(),
             core: Default::default(),
             syncing: Default::default(),
-            write_bell: Default::default(),
-            sync_bell: Default::default(),
+            write_wakeup: Default::default(),
+            sync_wakeup: Default::default(),
             sync_ended: Default::default(),
             durable: Default::default(),
             progress_ms: AtomicI64::new(clock::steady_ms()),
@@ -178,7 +178,7 @@ impl Aof {
     }
 
     /// Waits for any running sync to finish, then locks the file.
-    fn lock_idle(&self) -> (Locked<'_, ()>, Locked<'_, Option<OpenAof>>) {
+    fn lock_idle(&self) -> (OrderedGuard<'_, ()>, OrderedGuard<'_, Option<OpenAof>>) {
         let syncing = self.syncing.lock();
         (syncing, self.core.lock())
     }

@@ -5,7 +5,7 @@ use crate::JobContext;
 use crate::job::Failure;
 use os::clock;
 use std::time::Duration;
-use threads::Locked;
+use threads::OrderedGuard;
 
 /// A migration waits while a reader is further behind than this.
 const LAG_MAX_BYTES: u64 = 8 << 20;
@@ -52,13 +52,13 @@ impl Backoff {
 impl JobContext<'_> {
     /// Starts a step that changes keys, during which no thread can get exclusive access. Returns `None` on a replica,
     /// or while writes are paused.
-    pub(crate) fn enter(&self) -> Option<Locked<'_, ()>> {
+    pub(crate) fn enter(&self) -> Option<OrderedGuard<'_, ()>> {
         Some(self.gate.enter_background())
             .filter(|_| !self.data.is_replica() && !self.data.are_writes_paused())
     }
 
     /// Like [`JobContext::enter`], but waits for the end of a pause. Fails if the migration has failed.
-    pub(crate) fn await_step(&self) -> Result<Locked<'_, ()>, Failure> {
+    pub(crate) fn await_step(&self) -> Result<OrderedGuard<'_, ()>, Failure> {
         let mut backoff = Backoff::default();
         loop {
             let step = self.enter();
@@ -72,7 +72,7 @@ impl JobContext<'_> {
 
     /// Ends a step started by [`JobContext::enter`], and flushes its writes to the AOF and the replicas, as an IO thread does
     /// after a batch.
-    pub(crate) fn leave(&self, step: Locked<'_, ()>) {
+    pub(crate) fn leave(&self, step: OrderedGuard<'_, ()>) {
         let replication = self.replication;
         let settings = self.settings();
         replication.request_commit();

@@ -6,7 +6,7 @@ use session::Exclusive;
 use stats::ThreadStats;
 use std::io;
 use std::sync::Arc;
-use threads::Locked;
+use threads::OrderedGuard;
 
 pub(crate) struct LinkAttempt<'s> {
     pub(crate) replication: &'s Arc<Replication>,
@@ -32,7 +32,7 @@ impl LinkAttempt<'_> {
     }
 
     /// Locks the target. Fails if the master has changed.
-    pub(crate) fn lock_target(&self) -> io::Result<Locked<'_, ReplicationTarget>> {
+    pub(crate) fn lock_target(&self) -> io::Result<OrderedGuard<'_, ReplicationTarget>> {
         let target = self.replication.target.lock();
         let is_current = target.generation == self.generation;
         is_current.then_some(target).ok_or_else(|| sync_error("the configured master has changed"))

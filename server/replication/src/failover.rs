@@ -16,13 +16,13 @@ use os::{clock, log};
 use parking_lot::Mutex;
 use session::HoldOwner;
 use std::time::Duration;
-use threads::{Bell, ExclusiveProof};
+use threads::{WakeSignal, ExclusiveProof};
 
 #[derive(Default)]
 pub struct Failover {
     state: Mutex<State>,
     /// Signaled when the next step may have become possible.
-    bell: Bell,
+    bell: WakeSignal,
 }
 
 /// The options of FAILOVER.

@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64};
 use std::time::Duration;
 use store::EVERYTHING;
-use threads::{Bell, ExclusiveProof};
+use threads::{WakeSignal, ExclusiveProof};
 
 const GETACK: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
 
@@ -50,7 +50,7 @@ pub(crate) struct InSyncState {
     /// Copies of `Machine::is_intact` and `Machine::must_keep_data`, which can be read without the lock of the bus.
     pub(crate) is_intact: AtomicBool,
     pub(crate) must_keep_data: AtomicBool,
-    bell: Bell,
+    bell: WakeSignal,
 }
 
 impl Replication {

@@ -74,7 +74,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use store::Dataset;
 use target::ReplicationTarget;
-use threads::{ExclusiveProof, Locked, PartMutex};
+use threads::{ExclusiveProof, OrderedGuard, ComponentMutex};
 use write_log::{PING, WriteLog};
 
 /// The replication state of this node.
@@ -89,13 +89,13 @@ pub struct Replication {
     link_state: AtomicCell<LinkState>,
     /// Replicas whose last acknowledgement is recent enough for `min-replicas-to-write`.
     good_replicas: AtomicUsize,
-    replicas: PartMutex<BTreeMap<u64, Replica>>,
+    replicas: ComponentMutex<BTreeMap<u64, Replica>>,
     /// The streams to the replicas. Changed only while `replicas` is locked.
     feeds: ArcSwap<Vec<Arc<Feed>>>,
     has_replicas: AtomicBool,
     /// The offset up to which the log has been sent to the replicas.
     sent_offset: AtomicU64,
-    target: PartMutex<ReplicationTarget>,
+    target: ComponentMutex<ReplicationTarget>,
     target_changed: Condvar,
     /// The client ID of the connection to the master; 0 for none. Set while `target` is locked, and reset
     /// with exclusive access, so commands of an old connection cannot change the dataset.
@@ -176,11 +176,11 @@ impl Replication {
             tls,
             link_state: AtomicCell::new(LinkState::Down),
             good_replicas: AtomicUsize::new(0),
-            replicas: PartMutex::default(),
+            replicas: ComponentMutex::default(),
             feeds: ArcSwap::default(),
             has_replicas: AtomicBool::new(false),
             sent_offset: AtomicU64::new(0),
-            target: PartMutex::new(ReplicationTarget::after(&recorder.last, configured)),
+            target: ComponentMutex::new(ReplicationTarget::after(&recorder.last, configured)),
             target_changed: Condvar::new(),
             link: AtomicU64::new(0),
             master_io_ms: AtomicI64::new(0),
@@ -284,7 +284,7 @@ impl Replication {
     /// Changes the list of feeds, after a replica was added or removed.
     fn change_feeds(
         &self,
-        replicas: &Locked<'_, BTreeMap<u64, Replica>>,
+        replicas: &OrderedGuard<'_, BTreeMap<u64, Replica>>,
         change: impl FnOnce(&mut Vec<Arc<Feed>>),
     ) {
         let mut feeds = Vec::clone(&self.feeds.load());

@@ -18,7 +18,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use store::StartupFiles;
-use threads::{Bell, ExclusiveProof};
+use threads::{WakeSignal, ExclusiveProof};
 
 /// How long after a provisional term's first write a replica can still object.
 pub(crate) const OBJECTION_MS: i64 = 5000;
@@ -48,7 +48,7 @@ pub(crate) struct Recorder {
     /// The loaded files were recorded as intact by the previous process, or an operator has declared them
     /// authoritative.
     has_intact_files: AtomicBool,
-    bell: Bell,
+    bell: WakeSignal,
 }
 
 #[derive(Default)]
@@ -101,7 +101,7 @@ impl Recorder {
         let says_intact = AtomicBool::new(last.is_intact);
         let has_intact_files = AtomicBool::new(false);
         let file = Mutex::new(Some(file));
-        Recorder { last, file, notes, says_intact, has_intact_files, bell: Bell::default() }
+        Recorder { last, file, notes, says_intact, has_intact_files, bell: WakeSignal::default() }
     }
 
     pub(crate) fn saved_rules(&self) -> Option<RestartRules> {

@@ -11,7 +11,7 @@ use sentinel::Address;
 use session::{Conn, ExclusiveAccess};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use threads::{ExclusiveProof, Locked};
+use threads::{ExclusiveProof, OrderedGuard};
 
 /// The pause before the first full sync after this node could not apply its master's data. It doubles with each
 /// further failure.
@@ -354,7 +354,7 @@ impl Replication {
     }
 
     /// Closes the connection to the master, and makes sure that none of its commands run any more.
-    fn close_link(&self, _: ExclusiveProof<'_>, _target: &Locked<'_, ReplicationTarget>) {
+    fn close_link(&self, _: ExclusiveProof<'_>, _target: &OrderedGuard<'_, ReplicationTarget>) {
         let link = self.link.swap(0, Ordering::Relaxed);
         self.unapplied_bytes.store(0, Ordering::Relaxed);
         self.in_sync.applies_until_ms.store(0, Ordering::Relaxed);

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use stats::latency::Event;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
-use threads::Locked;
+use threads::OrderedGuard;
 use threads::sync::io_thread_index;
 
 /// The clock for the access bits of keys, according to `maxmemory-policy`.
@@ -333,13 +333,13 @@ fn evict(
             return EvictResult::InProgress;
         }
     };
-    let result = evict_with(&mut Locked::new(Level::Eviction, &data.eviction.own_evictor().state));
+    let result = evict_with(&mut OrderedGuard::new(Level::Eviction, &data.eviction.own_evictor().state));
     let in_use = &data.eviction.evictors[..data.gate.threads().min(EVICTORS)];
     if !matches!(result, EvictResult::Failed) || in_use.len() == 1 {
         return result;
     }
     // Other threads may have been holding the only candidates. Retry with all evictors locked before failing.
-    let mut first = Locked::new(Level::Eviction, &in_use[0].state);
+    let mut first = OrderedGuard::new(Level::Eviction, &in_use[0].state);
     let _others: Vec<_> = in_use[1..].iter().map(|evictor| evictor.state.lock()).collect();
     evict_with(&mut first)
 }

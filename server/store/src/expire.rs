@@ -14,7 +14,7 @@ use stats::ExpirySample;
 use stats::latency::Event;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use threads::Locked;
+use threads::OrderedGuard;
 
 /// The number of keys that a step checks.
 pub(crate) const STEP: usize = 20;
@@ -117,7 +117,7 @@ fn join_visits(mut visit: impl FnMut() -> Option<Step>) -> Option<Step> {
 impl Dataset {
     /// Whether expired keys may be removed and logged. This stays true while `_no_exclusive` is held, because
     /// a pause and a change of role need exclusive access.
-    fn may_expire(&self, _no_exclusive: &Locked<'_, ()>) -> bool {
+    fn may_expire(&self, _no_exclusive: &OrderedGuard<'_, ()>) -> bool {
         self.may_expire_now()
     }
 

@@ -8,7 +8,7 @@ use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread::LocalKey;
 use std::time::Duration;
-use threads::Bell;
+use threads::WakeSignal;
 
 /// Number of bytes that a thread evicts or receives between checks of resident memory.
 const CHECK_INTERVAL_BYTES: u64 = 256 << 10;
@@ -23,7 +23,7 @@ pub struct MemoryLimits {
     is_outgrown: AtomicBool,
     /// See [`Plan::outdated_above_bytes`].
     outdated_above_bytes: AtomicU64,
-    outdated: Bell,
+    outdated: WakeSignal,
     /// Whether the dataset exceeded `maxmemory` when the snapshot's large values were last measured, and eviction has
     /// not yet fixed that. If not, an apparent excess may just be copy-on-write data that has not been measured.
     exceeds_maxmemory: AtomicBool,
@@ -107,7 +107,7 @@ impl MemoryLimits {
 
     /// Waits until a new plan is requested. Returns false on timeout.
     pub fn wait_until_outdated(&self, at_most: Duration) -> bool {
-        self.outdated.rings_within(at_most)
+        self.outdated.wait_timeout(at_most)
     }
 
     /// See [`Sample::is_outgrown`](crate::memory_policy::Sample::is_outgrown).

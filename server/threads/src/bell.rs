@@ -6,28 +6,28 @@ use crate::sync::{Condvar, Mutex};
 use std::time::Duration;
 
 #[derive(Default)]
-pub struct Bell {
-    has_rung: Mutex<bool>,
-    rung: Condvar,
+pub struct WakeSignal {
+    is_notified: Mutex<bool>,
+    condvar: Condvar,
 }
 
-impl Bell {
-    /// Wakes the current or the next call to [`Bell::wait`].
+impl WakeSignal {
+    /// Wakes the current or the next call to [`WakeSignal::wait`].
     pub fn notify(&self) {
-        *self.has_rung.lock() = true;
-        self.rung.notify_all();
+        *self.is_notified.lock() = true;
+        self.condvar.notify_all();
     }
 
     pub fn wait(&self, at_most: Duration) {
-        self.rings_within(at_most);
+        self.wait_timeout(at_most);
     }
 
-    /// Like [`Bell::wait`], but returns false on timeout.
-    pub fn rings_within(&self, at_most: Duration) -> bool {
-        let mut has_rung = self.has_rung.lock();
-        if !*has_rung {
-            self.rung.wait_for(&mut has_rung, at_most);
+    /// Like [`WakeSignal::wait`], but returns false on timeout.
+    pub fn wait_timeout(&self, at_most: Duration) -> bool {
+        let mut is_notified = self.is_notified.lock();
+        if !*is_notified {
+            self.condvar.wait_for(&mut is_notified, at_most);
         }
-        std::mem::take(&mut *has_rung)
+        std::mem::take(&mut *is_notified)
     }
 }

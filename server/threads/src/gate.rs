@@ -15,7 +15,7 @@
 //!
 //! `tests/models` checks all thread interleavings of this file with loom.
 
-use crate::ordered::Locked;
+use crate::ordered::OrderedGuard;
 use crate::sync::{AtomicUsize, Held, Level, Mutex, MutexGuard, Ordering, before_waiting, sleep};
 use crossbeam_utils::CachePadded;
 use std::marker::PhantomData;
@@ -68,13 +68,13 @@ impl<S: Default> Gate<S> {
 
     /// Starts a batch of thread `index`.
     #[inline]
-    pub fn enter(&self, index: usize) -> Locked<'_, S> {
-        Locked::new(Level::Gate, &self.cells[index])
+    pub fn enter(&self, index: usize) -> OrderedGuard<'_, S> {
+        OrderedGuard::new(Level::Gate, &self.cells[index])
     }
 
     /// Like [`Gate::enter`], but returns `None` if exclusive access does not end soon.
-    pub fn try_enter(&self, index: usize) -> Option<Locked<'_, S>> {
-        Locked::try_for(Level::Gate, &self.cells[index], ENTER_TIMEOUT)
+    pub fn try_enter(&self, index: usize) -> Option<OrderedGuard<'_, S>> {
+        OrderedGuard::try_for(Level::Gate, &self.cells[index], ENTER_TIMEOUT)
     }
 
     /// Whether thread `index` is running a batch, or another thread has exclusive access.
@@ -83,8 +83,8 @@ impl<S: Default> Gate<S> {
     }
 
     /// Prevents exclusive access during background work on keys. IO threads continue.
-    pub fn enter_background(&self) -> Locked<'_, ()> {
-        Locked::new(Level::Gate, &self.exclusive)
+    pub fn enter_background(&self) -> OrderedGuard<'_, ()> {
+        OrderedGuard::new(Level::Gate, &self.exclusive)
     }
 
     /// Waits until all threads have finished their batches, and prevents new ones.

@@ -3,7 +3,7 @@
 //! Start with [`Gate`]: each IO thread holds one of its locks while running commands, and taking all of them gives
 //! [`Exclusive`] access. Functions that require this take an [`ExclusiveProof`].
 //!
-//! [`Mailbox`] sends messages to an IO thread, and [`Bell`] wakes a background thread. [`PartMutex`] and [`Locked`]
+//! [`Mailbox`] sends messages to an IO thread, and [`WakeSignal`] wakes a background thread. [`ComponentMutex`] and [`OrderedGuard`]
 //! check the lock order in debug builds.
 //!
 //! `tests/models` tests these files with loom.
@@ -18,11 +18,11 @@ mod batch_clocks;
 mod loading;
 
 pub use batch_clocks::BatchClocks;
-pub use bell::Bell;
+pub use bell::WakeSignal;
 pub use gate::{Exclusive, ExclusiveProof, Gate, ProvesExclusive};
 pub use loading::{LoadState, Loading, SoleAccess};
 pub use mailbox::Mailbox;
-pub use ordered::{Locked, PartMutex};
+pub use ordered::{OrderedGuard, ComponentMutex};
 
 /// The maximum value of `io-threads`.
 pub const MAX_IO_THREADS: usize = 128;

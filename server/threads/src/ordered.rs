@@ -7,21 +7,21 @@ use std::time::Duration;
 /// The mutex of a server component: the AOF, replication or the cluster state machine. A thread that holds one must not
 /// wait for the gate or a slot.
 #[derive(Default)]
-pub struct PartMutex<T>(Mutex<T>);
+pub struct ComponentMutex<T>(Mutex<T>);
 
-impl<T> PartMutex<T> {
-    pub fn new(value: T) -> PartMutex<T> {
-        PartMutex(Mutex::new(value))
+impl<T> ComponentMutex<T> {
+    pub fn new(value: T) -> ComponentMutex<T> {
+        ComponentMutex(Mutex::new(value))
     }
 
     #[inline]
-    pub fn lock(&self) -> Locked<'_, T> {
-        Locked::new(Level::Part, &self.0)
+    pub fn lock(&self) -> OrderedGuard<'_, T> {
+        OrderedGuard::new(Level::Part, &self.0)
     }
 
     #[inline]
-    pub fn try_lock(&self) -> Option<Locked<'_, T>> {
-        Some(Locked { guard: self.0.try_lock()?, _held: Held::new(Level::Part) })
+    pub fn try_lock(&self) -> Option<OrderedGuard<'_, T>> {
+        Some(OrderedGuard { guard: self.0.try_lock()?, _held: Held::new(Level::Part) })
     }
 
     pub fn is_locked(&self) -> bool {
@@ -30,24 +30,24 @@ impl<T> PartMutex<T> {
 }
 
 /// A mutex guard that takes part in lock order checking.
-pub struct Locked<'a, T> {
+pub struct OrderedGuard<'a, T> {
     guard: MutexGuard<'a, T>,
     _held: Held,
 }
 
-impl<'a, T> Locked<'a, T> {
+impl<'a, T> OrderedGuard<'a, T> {
     /// Waits for a lock of `level`.
     #[inline]
     #[track_caller]
-    pub fn new(level: Level, mutex: &'a Mutex<T>) -> Locked<'a, T> {
+    pub fn new(level: Level, mutex: &'a Mutex<T>) -> OrderedGuard<'a, T> {
         before_waiting(level);
-        Locked { guard: mutex.lock(), _held: Held::new(level) }
+        OrderedGuard { guard: mutex.lock(), _held: Held::new(level) }
     }
 
-    /// Like [`Locked::new`], but gives up after `patience`.
-    pub(crate) fn try_for(level: Level, mutex: &'a Mutex<T>, patience: Duration) -> Option<Locked<'a, T>> {
+    /// Like [`OrderedGuard::new`], but gives up after `patience`.
+    pub(crate) fn try_for(level: Level, mutex: &'a Mutex<T>, patience: Duration) -> Option<OrderedGuard<'a, T>> {
         before_waiting(level);
-        Some(Locked { guard: mutex.try_lock_for(patience)?, _held: Held::new(level) })
+        Some(OrderedGuard { guard: mutex.try_lock_for(patience)?, _held: Held::new(level) })
     }
 
     /// Releases the lock until `condition` is notified.
@@ -55,13 +55,13 @@ impl<'a, T> Locked<'a, T> {
         condition.wait(&mut self.guard);
     }
 
-    /// Like [`Locked::wait`], for a limited time.
+    /// Like [`OrderedGuard::wait`], for a limited time.
     pub fn wait_for(&mut self, condition: &Condvar, at_most: Duration) {
         condition.wait_for(&mut self.guard, at_most);
     }
 }
 
-impl<T> Deref for Locked<'_, T> {
+impl<T> Deref for OrderedGuard<'_, T> {
     type Target = T;
 
     #[inline]
@@ -70,7 +70,7 @@ impl<T> Deref for Locked<'_, T> {
     }
 }
 
-impl<T> DerefMut for Locked<'_, T> {
+impl<T> DerefMut for OrderedGuard<'_, T> {
     #[inline]
     fn deref_mut(&mut self) -> &mut T {
         &mut self.guard

@@ -1,6 +1,6 @@
 //! The reply gate: IO threads hold replies until the AOF thread has written the commands.
 
-use balas_models::bell::Bell;
+use balas_models::bell::WakeSignal;
 use balas_models::reply_gate::ReplyGate;
 use balas_models::sync::Arc;
 use balas_models::{Seen, check};
@@ -18,7 +18,7 @@ fn every_held_reply_is_released() {
     check(move || {
         let gate = Arc::new(ReplyGate::default());
         assert!(!gate.open(0), "no thread is waiting yet");
-        let bells = [(); 2].map(|()| Arc::new(Bell::default()));
+        let bells = [(); 2].map(|()| Arc::new(WakeSignal::default()));
         let io_threads = [0, 1].map(|thread| {
             let (gate, bell, seen) = (gate.clone(), bells[thread].clone(), seen.clone());
             let offset = thread as u64 + 1;
@@ -46,7 +46,7 @@ fn every_held_reply_is_released() {
 #[test]
 fn a_bell_that_rings_before_the_wait_ends_it() {
     check(|| {
-        let bell = Arc::new(Bell::default());
+        let bell = Arc::new(WakeSignal::default());
         let ringer = bell.clone();
         let ringer = thread::spawn(move || ringer.notify());
         bell.wait(FOREVER);

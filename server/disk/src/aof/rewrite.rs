@@ -14,7 +14,7 @@ use session::Mail;
 use std::io;
 use std::sync::atomic::Ordering;
 use store::Throttle;
-use threads::{ExclusiveProof, Locked};
+use threads::{ExclusiveProof, OrderedGuard};
 
 /// Maximum number of old files held open during a switch, because few file descriptors are reserved. This covers the
 /// usual manifest, base and two increments.
@@ -234,7 +234,7 @@ impl Aof {
         self.unlogged_in_base.store(base.unlogged_writes, Ordering::Relaxed);
         core.replaces_failed = false;
         self.mark.advance(&core.writer);
-        self.write_bell.notify();
+        self.write_wakeup.notify();
         self.waits_for_base.store(false, Ordering::Relaxed);
         // WAITAOF waits for the first base.
         self.mailboxes.post_all(|| Mail::LogMoved);
@@ -255,7 +255,7 @@ impl Aof {
             Ok((idle, locked))
         };
         // Commands run again, but the locks keep their writes out of the old increment.
-        let create = |(_idle, mut locked): (_, Locked<'_, Option<OpenAof>>)| {
+        let create = |(_idle, mut locked): (_, OrderedGuard<'_, Option<OpenAof>>)| {
             let core = self.rewritten(&mut locked, number)?;
             self.switch_files(|| core.writer.rotate(None))?;
             core.sealer = SealWriter::default();
@@ -339,7 +339,7 @@ impl Aof {
         }
         // The `aof` thread slept while the AOF was off. That time must not count as a stall.
         self.note_progress();
-        self.write_bell.notify();
+        self.write_wakeup.notify();
         self.cancel_single_rewrite();
         // If another snapshot is running, the rewrite opens the files when it starts.
         if !self.is_open() && !self.must_wait() {

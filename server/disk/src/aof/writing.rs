@@ -144,7 +144,7 @@ impl Aof {
         let mut present = self.core.lock();
         self.release_replies(&self.config.settings_shared(), Some(&core));
         *present = Some(core);
-        self.write_bell.notify();
+        self.write_wakeup.notify();
         Ok(())
     }
 
@@ -161,8 +161,8 @@ impl Aof {
                 WriteStepResult::More => {}
                 WriteStepResult::Busy => std::thread::sleep(PACE),
                 WriteStepResult::Failed => std::thread::sleep(RETRY),
-                WriteStepResult::Nothing if !self.config.settings().appendonly => self.write_bell.wait(Duration::MAX),
-                WriteStepResult::Done | WriteStepResult::Nothing => self.write_bell.wait(IDLE),
+                WriteStepResult::Nothing if !self.config.settings().appendonly => self.write_wakeup.wait(Duration::MAX),
+                WriteStepResult::Done | WriteStepResult::Nothing => self.write_wakeup.wait(IDLE),
             }
         }
     }
@@ -170,7 +170,7 @@ impl Aof {
     /// Runs the `aof-sync` thread. The `aof` thread wakes it when a sync is due.
     pub fn run_sync(&self) {
         loop {
-            self.sync_bell.wait(Duration::MAX);
+            self.sync_wakeup.wait(Duration::MAX);
             // The `aof` thread reports errors.
             let _ = self.sync_concurrently(true);
         }
@@ -201,7 +201,7 @@ impl Aof {
                 }
             }
         }
-        self.write_bell.notify();
+        self.write_wakeup.notify();
     }
 
     /// With `appendfsync always`, blocks an idle IO thread until the log is synced up to `offset`, for at most
@@ -222,7 +222,7 @@ impl Aof {
             if !self.saves.aof_write_ok.load(Ordering::Relaxed) {
                 return Err(io::Error::other(WRITE_FAILED));
             }
-            self.write_bell.notify();
+            self.write_wakeup.notify();
             std::thread::sleep(Duration::from_micros(200));
         }
         if must_sync { self.sync_concurrently(false) } else { Ok(()) }
@@ -257,7 +257,7 @@ impl Aof {
             core.synced(self, core.written_offset);
         }
         if core.is_sync_due(self, &settings, now) {
-            self.sync_bell.notify();
+            self.sync_wakeup.notify();
         }
         // Success alone does not prove recovery: after a failed sync, a step with nothing to write also succeeds.
         let works = result.is_ok() && !core.writer.is_poisoned() && !core.replaces_failed;
@@ -596,6 +596,6 @@ impl Aof {
             log::warning(&format!("{SYNC_FAILED}: {}", strerror(&error)));
         }
         // Data that was written with the old setting may need a sync with the new one.
-        self.write_bell.notify();
+        self.write_wakeup.notify();
     }
 }

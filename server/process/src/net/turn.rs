@@ -5,7 +5,7 @@ use node::Server;
 use session::{Conn, Exclusive, IoState, SessionFlags};
 use stats::ThreadStats;
 use std::sync::Arc;
-use threads::Locked;
+use threads::OrderedGuard;
 
 /// A batch that has run for longer than this will probably not end soon.
 const SLOW_BATCH_MS: i64 = 20;
@@ -16,7 +16,7 @@ pub(super) struct BatchGuard<'s> {
     /// The index of the IO thread.
     pub index: usize,
     /// The thread's connections. `None` during a slow script, which holds the lock.
-    pub cell: Option<Locked<'s, IoState>>,
+    pub cell: Option<OrderedGuard<'s, IoState>>,
     pub batch: Batch,
 }
 
@@ -36,7 +36,7 @@ impl<'s> BatchGuard<'s> {
         }
     }
 
-    fn begin_in(server: &'s Arc<Server>, index: usize, cell: Locked<'s, IoState>) -> BatchGuard<'s> {
+    fn begin_in(server: &'s Arc<Server>, index: usize, cell: OrderedGuard<'s, IoState>) -> BatchGuard<'s> {
         let batch = Batch::begin(server);
         server.data.set_batch_clock(index, batch.now_ms);
         BatchGuard { server, index, cell: Some(cell), batch }

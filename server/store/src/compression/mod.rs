@@ -22,7 +22,7 @@ use parking_lot::{Mutex, MutexGuard};
 use schedule::{Figures, Schedule};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
-use threads::{Bell, Loading};
+use threads::{WakeSignal, Loading};
 
 /// The `compression` thread's polling interval while keys are being written. Otherwise, `IDLE_INTERVAL` applies.
 const BUSY_INTERVAL: Duration = Duration::from_millis(10);
@@ -39,7 +39,7 @@ pub struct CompressionWork {
     status: Mutex<Option<Status>>,
     /// A client waits until the status changes or memory is freed.
     has_waiters: AtomicBool,
-    bell: Bell,
+    bell: WakeSignal,
     edits: edits::EditedStrings,
     trainings: AtomicU64,
 }
