@@ -1,23 +1,23 @@
 //! Reads the CBOR in which Redis 8.8 saves documents. Arrays of numbers can be the typed arrays of RFC 8746.
 
 use crate::parse::MAX_STORED_DEPTH;
-use crate::value::{Kind, Names, Number, Value};
+use crate::value::{PackedType, Names, Number, Value};
 use ciborium_ll::{Decoder, Header, simple};
 
 /// CBOR tags for little-endian typed arrays. The BF16 tag is specific to Redis.
-const TYPED_ARRAYS: [(u64, Kind); 12] = [
-    (64, Kind::U8),
-    (69, Kind::U16),
-    (70, Kind::U32),
-    (TAG_U64, Kind::I64),
-    (72, Kind::I8),
-    (77, Kind::I16),
-    (78, Kind::I32),
-    (79, Kind::I64),
-    (84, Kind::F16),
-    (85, Kind::F32),
-    (86, Kind::F64),
-    (65536, Kind::Bf16),
+const TYPED_ARRAYS: [(u64, PackedType); 12] = [
+    (64, PackedType::U8),
+    (69, PackedType::U16),
+    (70, PackedType::U32),
+    (TAG_U64, PackedType::I64),
+    (72, PackedType::I8),
+    (77, PackedType::I16),
+    (78, PackedType::I32),
+    (79, PackedType::I64),
+    (84, PackedType::F16),
+    (85, PackedType::F32),
+    (86, PackedType::F64),
+    (65536, PackedType::Bf16),
 ];
 const TAG_U64: u64 = 71;
 

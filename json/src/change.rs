@@ -7,16 +7,16 @@ use std::ops::Range;
 
 /// How a value is copied when it is written to several locations.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Copies {
+pub enum CopyMode {
     /// All copies share the value's memory blocks.
     Shared,
     /// Each location gets a [deep copy](Value::unshare).
     Separate,
 }
 
-impl Copies {
+impl CopyMode {
     pub fn make(self, mut value: Value) -> Value {
-        if self == Copies::Separate {
+        if self == CopyMode::Separate {
             value.unshare();
         }
         value
@@ -116,7 +116,7 @@ impl Value {
 
     /// Replaces the matches, or adds the member. Returns whether anything was written. As in Redis, locations where the
     /// value would exceed the nesting limit are skipped.
-    pub fn set(&mut self, target: Target, value: &Value, copies: Copies) -> bool {
+    pub fn set(&mut self, target: Target, value: &Value, copies: CopyMode) -> bool {
         match target {
             Target::NewMember(location) => self.add(&location, value),
             Target::Matches(mut locations) => {
@@ -127,7 +127,7 @@ impl Value {
     }
 
     /// Like [`Value::set`], but applies a merge patch of RFC 7396 to the matches.
-    pub fn merge(&mut self, target: Target, patch: &Value, copies: Copies) -> bool {
+    pub fn merge(&mut self, target: Target, patch: &Value, copies: CopyMode) -> bool {
         match target {
             Target::NewMember(location) => self.add(&location, patch),
             Target::Matches(locations) => {
@@ -162,7 +162,7 @@ impl Value {
         self.update_within(to_parent, add) == Some(true)
     }
 
-    fn patch(&mut self, patch: View<'_>, copies: Copies) {
+    fn patch(&mut self, patch: View<'_>, copies: CopyMode) {
         let View::Object(members) = patch else { return *self = copies.make(patch.to_value()) };
         if self.view().as_object().is_none() {
             *self = Value::EMPTY_OBJECT;

@@ -21,7 +21,7 @@ pub mod valkey;
 mod tests;
 
 pub use cbor::InvalidCbor;
-pub use change::Copies;
+pub use change::CopyMode;
 pub use parse::ParseError;
 pub use path::{Budget, Location, Path, PathError, SetMode, Target, TargetError, TooComplex};
 pub use print::{Format, Output, Selection};

@@ -38,7 +38,7 @@ impl Value {
 
     /// Parses a value nested at most `max_depth` levels deep.
     pub(crate) fn parse_within(text: &[u8], max_depth: usize) -> Result<Value, ParseError> {
-        Builder { counts_levels_alone: true, ..Builder::new(None, max_depth) }.parse(text)
+        Builder { bypasses_serde_depth_limit: true, ..Builder::new(None, max_depth) }.parse(text)
     }
 
     /// Parses a document from an RDB file or DUMP payload.
@@ -54,7 +54,7 @@ struct Builder {
     levels_left: usize,
     /// Whether only `levels_left` limits the depth. Otherwise the recursion limit of `serde_json` also applies, which
     /// produces the same error as Redis.
-    counts_levels_alone: bool,
+    bypasses_serde_depth_limit: bool,
 }
 
 impl Builder {
@@ -64,14 +64,14 @@ impl Builder {
             names: Names::default(),
             floats,
             levels_left: max_depth,
-            counts_levels_alone: false,
+            bypasses_serde_depth_limit: false,
         }
     }
 
     fn parse(mut self, text: &[u8]) -> Result<Value, ParseError> {
         self.values.reserve_exact((1 + text.len() / 8).min(64));
         let mut parser = serde_json::Deserializer::from_str(str::from_utf8(text)?);
-        if self.counts_levels_alone {
+        if self.bypasses_serde_depth_limit {
             parser.disable_recursion_limit();
         }
         (&mut self).deserialize(&mut parser)?;

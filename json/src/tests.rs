@@ -16,7 +16,7 @@ fn path(text: &str) -> Path {
 
 fn set(root: &mut Value, at: &str, value: &Value) {
     let target = path(at).target(root, SetMode::Always, &mut Budget::default()).unwrap().unwrap();
-    assert!(root.set(target, value, Copies::Shared));
+    assert!(root.set(target, value, CopyMode::Shared));
 }
 
 fn selected(at: &str, root: &Value) -> String {
@@ -157,7 +157,7 @@ fn objects_keep_the_order_of_redis() {
             };
             let members: Vec<_> = chosen.map(member).collect();
             let patch = Value::from_members(members.iter().map(|(name, value)| (&**name, value.clone())));
-            object.merge(Target::Matches(vec![Location::default()]), &patch, Copies::Shared);
+            object.merge(Target::Matches(vec![Location::default()]), &patch, CopyMode::Shared);
             for (name, value) in members {
                 match (model.iter().position(|(other, _)| *other == name), value.is_null()) {
                     (Some(at), true) => drop(model.swap_remove(at)),
@@ -279,7 +279,7 @@ fn a_separate_copy_shares_nothing() {
     let members: Vec<_> =
         (0..300).map(|index| format!(r#""m{index}":{{"{long}":[[1,2],"{long}"]}}"#)).collect();
     let original = parse(&format!("{{{}}}", members.join(",")));
-    let copy = Copies::Separate.make(original.clone());
+    let copy = CopyMode::Separate.make(original.clone());
     assert!(copy == original);
     assert_eq!(copy.unshared_bytes(), copy.memory_bytes());
 }

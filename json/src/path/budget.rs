@@ -4,7 +4,7 @@
 //! repeat a path or a key. So the budget is a constant, plus a multiple of the size of the documents.
 
 use super::Edge;
-use super::patterns::Patterns;
+use super::patterns::PatternCache;
 use crate::value::{MAX_DEPTH, Value, View};
 
 const BASE_STEPS: usize = 1 << 23;
@@ -33,12 +33,12 @@ pub enum TooComplex {
 
 /// The unspent amount of one limit, and the error to return when it runs out.
 #[derive(Clone, Copy)]
-pub(crate) struct Allowance {
+pub(crate) struct BudgetCounter {
     left: usize,
     limit: TooComplex,
 }
 
-impl Allowance {
+impl BudgetCounter {
     #[inline]
     pub(crate) fn spend(&mut self, amount: usize) -> Result<(), TooComplex> {
         self.left = self.left.checked_sub(amount).ok_or(self.limit)?;
@@ -49,11 +49,11 @@ impl Allowance {
 /// The steps, matches and bytes that a command may still spend on evaluating paths.
 pub struct Budget {
     /// One step is roughly the cost of visiting one value.
-    pub(crate) steps: Allowance,
-    pub(crate) matches: Allowance,
+    pub(crate) steps: BudgetCounter,
+    pub(crate) matches: BudgetCounter,
     /// Covers the size of the matches, and any copies or output produced from them.
-    bytes: Allowance,
-    pub(super) patterns: Option<Box<Patterns>>,
+    bytes: BudgetCounter,
+    pub(super) patterns: Option<Box<PatternCache>>,
 }
 
 impl Default for Budget {
@@ -65,9 +65,9 @@ impl Default for Budget {
 impl Budget {
     fn new(steps: usize, matches: usize, bytes: usize) -> Budget {
         Budget {
-            steps: Allowance { left: steps, limit: TooComplex::Steps },
-            matches: Allowance { left: matches, limit: TooComplex::Matches },
-            bytes: Allowance { left: bytes, limit: TooComplex::Bytes },
+            steps: BudgetCounter { left: steps, limit: TooComplex::Steps },
+            matches: BudgetCounter { left: matches, limit: TooComplex::Matches },
+            bytes: BudgetCounter { left: bytes, limit: TooComplex::Bytes },
             patterns: None,
         }
     }

@@ -1,9 +1,9 @@
-//! `Patterns`: a per-command cache of regular expressions, each compiled on first use.
+//! `PatternCache`: a per-command cache of regular expressions, each compiled on first use.
 //!
 //! Matching time is the text length times the number of active NFA states, which ranges from 1 to 100,000. The matchers
 //! in `regex-automata` neither report this number nor can be interrupted, so this module runs the NFA itself.
 
-use super::budget::{Allowance, TooComplex};
+use super::budget::{BudgetCounter, TooComplex};
 use foldhash::HashMap;
 use regex_automata::nfa::thompson::{NFA, State};
 use regex_automata::util::primitives::StateID;
@@ -27,34 +27,34 @@ const USUAL_STATES: usize = 512;
 const STEPS_PER_UNUSUAL_STATE: usize = 4;
 
 #[derive(Default)]
-pub(super) struct Patterns {
+pub(super) struct PatternCache {
     /// Compiled patterns by source text. `None` marks an invalid pattern.
-    compiled: HashMap<Box<str>, Option<Compiled>>,
+    compiled: HashMap<Box<str>, Option<CompiledPattern>>,
     /// The size of the patterns and their automata.
     kept_bytes: usize,
     matcher: Matcher,
 }
 
-struct Compiled {
+struct CompiledPattern {
     automaton: NFA,
     /// The length of the shortest match.
     min_bytes: usize,
 }
 
-impl Patterns {
+impl PatternCache {
     /// Returns whether `pattern` matches `text`. An invalid pattern matches nothing.
     pub(super) fn is_match(
         &mut self,
         pattern: &str,
         text: &str,
-        steps: &mut Allowance,
+        steps: &mut BudgetCounter,
     ) -> Result<bool, TooComplex> {
         let compiled = match self.compiled.get(pattern) {
             Some(compiled) => compiled,
             None => {
                 let compiled = compile(pattern, steps)?;
                 if self.kept_bytes > MAX_KEPT_BYTES {
-                    *self = Patterns::default();
+                    *self = PatternCache::default();
                 }
                 self.kept_bytes +=
                     pattern.len() + compiled.as_ref().map_or(0, |it| it.automaton.memory_usage());
@@ -65,7 +65,7 @@ impl Patterns {
     }
 }
 
-fn compile(pattern: &str, steps: &mut Allowance) -> Result<Option<Compiled>, TooComplex> {
+fn compile(pattern: &str, steps: &mut BudgetCounter) -> Result<Option<CompiledPattern>, TooComplex> {
     if pattern.len() > MAX_PATTERN_BYTES {
         return Err(TooComplex::Steps);
     }
@@ -79,7 +79,7 @@ fn compile(pattern: &str, steps: &mut Allowance) -> Result<Option<Compiled>, Too
     steps.spend(bytes / COMPILED_BYTES_PER_STEP)?;
     Ok(built
         .ok()
-        .map(|automaton| Compiled { automaton, min_bytes: parsed.properties().minimum_len().unwrap_or(0) }))
+        .map(|automaton| CompiledPattern { automaton, min_bytes: parsed.properties().minimum_len().unwrap_or(0) }))
 }
 
 /// Strips an optional prefix such as `.{0,200}`. A match can begin anywhere, so the prefix would only keep more states
@@ -121,11 +121,11 @@ struct Matcher {
 impl Matcher {
     fn is_match(
         &mut self,
-        compiled: &Compiled,
+        compiled: &CompiledPattern,
         text: &str,
-        steps: &mut Allowance,
+        steps: &mut BudgetCounter,
     ) -> Result<bool, TooComplex> {
-        let Compiled { automaton, min_bytes } = compiled;
+        let CompiledPattern { automaton, min_bytes } = compiled;
         self.active_in.resize(self.active_in.len().max(automaton.states().len()), 0);
         self.pending.clear();
         self.following.clear();

@@ -1,7 +1,7 @@
 //! Finds the matches of a path, depth first.
 
-use super::budget::{Allowance, Budget, TooComplex};
-use super::patterns::Patterns;
+use super::budget::{BudgetCounter, Budget, TooComplex};
+use super::patterns::PatternCache;
 use super::syntax::{Comparison, Filter, Step, Term};
 use super::{Edge, Location, Path};
 use crate::value::{Value, View};
@@ -74,11 +74,11 @@ impl Path {
     }
 }
 
-type Found<'f, 'a> = &'f mut dyn FnMut(View<'a>, &[Edge<'a>]) -> Result<(), TooComplex>;
+type MatchCallback<'f, 'a> = &'f mut dyn FnMut(View<'a>, &[Edge<'a>]) -> Result<(), TooComplex>;
 
 struct Search<'a> {
     root: View<'a>,
-    work: Allowance,
+    work: BudgetCounter,
     recursion: usize,
     /// The path from the root to the current value. Only maintained if `has_trail` is set.
     trail: Vec<Edge<'a>>,
@@ -86,12 +86,12 @@ struct Search<'a> {
     /// Cached results of filter terms that start with `$`, keyed by their offset in the path text.
     root_terms: BTreeMap<usize, Rc<[View<'a>]>>,
     /// How many values a term may produce. Values cached in `root_terms` count against this limit.
-    values_left: Allowance,
-    patterns: Option<Box<Patterns>>,
+    values_left: BudgetCounter,
+    patterns: Option<Box<PatternCache>>,
 }
 
 impl<'a> Search<'a> {
-    fn follow(&mut self, steps: &[Step], value: View<'a>, found: Found<'_, 'a>) -> Result<(), TooComplex> {
+    fn follow(&mut self, steps: &[Step], value: View<'a>, found: MatchCallback<'_, 'a>) -> Result<(), TooComplex> {
         self.work.spend(1)?;
         let Some((step, rest)) = steps.split_first() else { return found(value, &self.trail) };
         match (step, value) {
@@ -133,7 +133,7 @@ impl<'a> Search<'a> {
         name: &Value,
         rest: &[Step],
         parent: View<'a>,
-        found: Found<'_, 'a>,
+        found: MatchCallback<'_, 'a>,
     ) -> Result<(), TooComplex> {
         self.work.spend(1 + name.memory_bytes() / BYTES_PER_STEP)?;
         let (View::Object(object), View::String(name)) = (parent, name.view()) else { return Ok(()) };
@@ -145,7 +145,7 @@ impl<'a> Search<'a> {
         edge: Edge<'a>,
         steps: &[Step],
         child: View<'a>,
-        found: Found<'_, 'a>,
+        found: MatchCallback<'_, 'a>,
     ) -> Result<(), TooComplex> {
         if self.has_trail {
             self.trail.push(edge);

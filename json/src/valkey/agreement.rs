@@ -2,7 +2,7 @@
 
 use super::edit::Edit;
 use super::syntax::{self, Step};
-use super::write::{self, Operation, Plan, Write};
+use super::write::{self, Operation, WritePlan, Write};
 use crate::path::{Budget, Location, Path, Target};
 use crate::value::{Operator, Value, View};
 
@@ -11,7 +11,7 @@ const MAX_PATH_BYTES: usize = 128 << 10;
 
 /// How closely the result of a write in Redis matches its result in Valkey. Ordered from worst to best.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Agreement {
+pub enum RedisCompatibility {
     /// The documents differ, or that cannot be ruled out.
     None,
     /// The documents are equal, except possibly for the order of object members.
@@ -23,16 +23,16 @@ impl Write<'_> {
     /// Compares the results of this write in Redis and Valkey.
     ///
     /// Requires: `plan` was made from this write and `root`, and has not been applied.
-    pub fn agreement(&self, plan: &Plan, root: &Value, budget: &mut Budget) -> Agreement {
+    pub fn agreement(&self, plan: &WritePlan, root: &Value, budget: &mut Budget) -> RedisCompatibility {
         if !is_within_limits(self.path) || self.has_same_values(plan, root, budget) != Some(true) {
-            return Agreement::None;
+            return RedisCompatibility::None;
         }
         let keeps_order = plan.edits.0.iter().all(|(at, edit)| edit.keeps_order_in_redis(root, at));
-        if keeps_order { Agreement::Full } else { Agreement::ExceptOrder }
+        if keeps_order { RedisCompatibility::Full } else { RedisCompatibility::ExceptOrder }
     }
 
     /// Returns whether Redis would produce the same values, or `None` if it would reject the write.
-    fn has_same_values(&self, plan: &Plan, root: &Value, budget: &mut Budget) -> Option<bool> {
+    fn has_same_values(&self, plan: &WritePlan, root: &Value, budget: &mut Budget) -> Option<bool> {
         let path = Path::parse(self.path).ok()?;
         if let Operation::Set(text, mode) = self.operation {
             let depth = Value::parse(text).ok()?.view().depth();
@@ -93,10 +93,10 @@ impl Write<'_> {
     }
 }
 
-impl Plan {
+impl WritePlan {
     /// Returns whether the writes of one JSON.MSET to the same document could affect each other. Redis resolves all
     /// paths before the first write, whereas Valkey resolves each path after the preceding writes.
-    pub fn may_interfere<'a>(plans: impl Iterator<Item = (&'a Write<'a>, &'a Plan)>) -> bool {
+    pub fn may_interfere<'a>(plans: impl Iterator<Item = (&'a Write<'a>, &'a WritePlan)>) -> bool {
         let mut places = Vec::new();
         for (write, plan) in plans {
             if plan.edits.is_empty() || syntax::Path::parse(write.path).steps.iter().any(Step::branches) {

@@ -2,7 +2,7 @@
 //! behaves the same in Redis and Valkey.
 
 use super::pointer;
-use crate::change::Copies;
+use crate::change::CopyMode;
 use crate::path::Location;
 use crate::value::{Number, Value, View};
 use std::ops::Range;
@@ -35,7 +35,7 @@ pub enum Edit {
 pub struct Edits(pub(super) Vec<(Location, Edit)>);
 
 /// A command that replicates an edit. The key argument is omitted.
-pub struct Effect {
+pub struct ReplicatedCommand {
     pub name: &'static str,
     pub arguments: Vec<Vec<u8>>,
 }
@@ -63,13 +63,13 @@ impl Edits {
         (added, freed.min(root.memory_bytes()))
     }
 
-    pub fn apply(self, root: &mut Value, copies: Copies) {
+    pub fn apply(self, root: &mut Value, copies: CopyMode) {
         self.apply_and(root, copies, |_, _, _, _| {});
     }
 
     /// Like [`Edits::apply`], and returns commands with the same effect in Redis and Valkey. Returns `None` if the whole document
     /// has to be sent instead, or is shorter.
-    pub fn apply_for_effects(self, root: &mut Value, copies: Copies) -> Option<Vec<Effect>> {
+    pub fn apply_for_effects(self, root: &mut Value, copies: CopyMode) -> Option<Vec<ReplicatedCommand>> {
         let (mut all, mut bytes) = (Some(Vec::new()), 0);
         self.apply_and(root, copies, |root, location, edit, keeps_order| {
             let is_worth_it = bytes <= root.memory_bytes().max(SMALL_OBJECT_BYTES);
@@ -91,7 +91,7 @@ impl Edits {
     fn apply_and(
         self,
         root: &mut Value,
-        copies: Copies,
+        copies: CopyMode,
         mut applied: impl FnMut(&Value, &Location, &Edit, bool),
     ) {
         for (at, (location, edit)) in self.0.into_iter().enumerate() {
@@ -112,7 +112,7 @@ impl Edits {
 }
 
 impl Edit {
-    fn change(&self, value: &mut Value, copies: Copies) {
+    fn change(&self, value: &mut Value, copies: CopyMode) {
         match self {
             Edit::Replace(new) | Edit::Add(new) => *value = copies.make(new.clone()),
             Edit::RemoveMembers(names) => value.remove_members_in_order(names),
@@ -148,10 +148,10 @@ impl Edit {
 }
 
 /// Returns the commands for an edit that has been applied.
-fn effects(root: &Value, location: &Location, edit: &Edit, keeps_order: bool) -> Option<Vec<Effect>> {
+fn effects(root: &Value, location: &Location, edit: &Edit, keeps_order: bool) -> Option<Vec<ReplicatedCommand>> {
     let path = portable_path(&location.0)?;
     let command = |name, rest: Vec<Vec<u8>>| {
-        Some(vec![Effect { name, arguments: std::iter::once(path.clone()).chain(rest).collect() }])
+        Some(vec![ReplicatedCommand { name, arguments: std::iter::once(path.clone()).chain(rest).collect() }])
     };
     let number = |number: usize| number.to_string().into_bytes();
     // At the root, JSON.SET would remove the time to live in Valkey.
@@ -169,7 +169,7 @@ fn effects(root: &Value, location: &Location, edit: &Edit, keeps_order: bool) ->
             }
             let delete = |name| {
                 let path = portable_path(&[&location.0, std::slice::from_ref(name)].concat())?;
-                Some(Effect { name: "JSON.DEL", arguments: vec![path] })
+                Some(ReplicatedCommand { name: "JSON.DEL", arguments: vec![path] })
             };
             names.iter().map(delete).collect()
         }

@@ -11,10 +11,10 @@ mod select;
 mod syntax;
 mod write;
 
-pub use agreement::Agreement;
-pub use edit::{Edit, Edits, Effect};
+pub use agreement::RedisCompatibility;
+pub use edit::{Edit, Edits, ReplicatedCommand};
 pub use syntax::Path;
-pub use write::{Limits, Operation, Plan, Write};
+pub use write::{Limits, Operation, WritePlan, Write};
 
 use crate::path::TooComplex;
 

@@ -8,7 +8,7 @@ use foldhash::HashSet;
 
 /// The kind of command that is evaluating the path.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub(super) enum SearchMode {
     Read,
     /// Looking up a name in a non-object is an error.
     Delete,
@@ -17,7 +17,7 @@ pub(super) enum Purpose {
 }
 
 #[derive(Default)]
-pub(super) struct Found<'a> {
+pub(super) struct SearchMatches<'a> {
     pub matches: Vec<(View<'a>, Vec<Edge<'a>>)>,
     /// Each object that lacks the path's final member, paired with that member's name.
     pub missing: Vec<(Location, Value)>,
@@ -25,7 +25,7 @@ pub(super) struct Found<'a> {
     pub error: Option<Error>,
 }
 
-impl Found<'_> {
+impl SearchMatches<'_> {
     /// Removes duplicates among the first `count` matches.
     pub(super) fn deduplicate(&mut self, count: usize) {
         if count > 1 {
@@ -41,7 +41,7 @@ impl Found<'_> {
 impl Path {
     /// Returns the matches for a read command. A legacy path without matches is an error.
     pub fn select<'a>(&self, root: &'a Value, budget: &mut Budget) -> Result<Vec<View<'a>>, Error> {
-        let found = self.search(root.view(), Purpose::Read, budget);
+        let found = self.search(root.view(), SearchMode::Read, budget);
         match found.error {
             Some(error) if self.is_legacy || error.ends_search() => Err(error),
             _ if self.is_legacy && found.matches.is_empty() => Err(Error::NoPath),
@@ -49,7 +49,7 @@ impl Path {
         }
     }
 
-    pub(super) fn search<'a>(&self, root: View<'a>, purpose: Purpose, budget: &mut Budget) -> Found<'a> {
+    pub(super) fn search<'a>(&self, root: View<'a>, purpose: SearchMode, budget: &mut Budget) -> SearchMatches<'a> {
         let mut search = Search {
             root,
             purpose,
@@ -57,7 +57,7 @@ impl Path {
             budget,
             recursion: 0,
             trail: Vec::new(),
-            found: Found::default(),
+            found: SearchMatches::default(),
             has_descended: false,
             distinct: 0,
         };
@@ -69,28 +69,28 @@ impl Path {
 
 struct Search<'a, 'b> {
     root: View<'a>,
-    purpose: Purpose,
+    purpose: SearchMode,
     is_legacy: bool,
     budget: &'b mut Budget,
     recursion: usize,
     /// The path from the root to the current value.
     trail: Vec<Edge<'a>>,
-    found: Found<'a>,
+    found: SearchMatches<'a>,
     /// Whether the search has passed a `..`, after which missing members are not created.
     has_descended: bool,
     /// The number of matches when the last `..` finished. Duplicates are removed only among these matches.
     distinct: usize,
 }
 
-type Followed = Result<(), Error>;
+type SearchResult = Result<(), Error>;
 
 /// Ignores an error from one branch of a branching step, unless the error ends the whole search.
-fn of_branch(result: Followed) -> Followed {
+fn of_branch(result: SearchResult) -> SearchResult {
     result.or_else(|error| if error.ends_search() { Err(error) } else { Ok(()) })
 }
 
 impl<'a> Search<'a, '_> {
-    fn follow(&mut self, steps: &[Step], value: View<'a>) -> Followed {
+    fn follow(&mut self, steps: &[Step], value: View<'a>) -> SearchResult {
         self.budget.steps.spend(1)?;
         if self.recursion == MAX_RECURSION {
             return Err(TooComplex::Steps.into());
@@ -109,7 +109,7 @@ impl<'a> Search<'a, '_> {
         result
     }
 
-    fn take(&mut self, step: &Step, rest: &[Step], value: View<'a>) -> Followed {
+    fn take(&mut self, step: &Step, rest: &[Step], value: View<'a>) -> SearchResult {
         match (step, value) {
             (Step::Name { name, is_last }, View::Object(_)) => match self.member(value, name)? {
                 Some((name, child)) => self.enter(Edge::Name(name), rest, child),
@@ -119,7 +119,7 @@ impl<'a> Search<'a, '_> {
                 let member = self.member(value, name)?;
                 of_branch(member.map_or(Ok(()), |(name, child)| self.enter(Edge::Name(name), rest, child)))
             }),
-            (Step::Name { .. } | Step::Names(_), _) if self.purpose == Purpose::Read => Ok(()),
+            (Step::Name { .. } | Step::Names(_), _) if self.purpose == SearchMode::Read => Ok(()),
             (Step::Name { .. } | Step::Names(_), _) => Err(Error::MemberOfNonObject),
             (Step::Index(index), View::Array(array)) => {
                 self.element(value, from_start(*index, array.len()), rest)
@@ -164,7 +164,7 @@ impl<'a> Search<'a, '_> {
     }
 
     /// Evaluates recursive descent. Requires: `steps` begins with `..`.
-    fn containers(&mut self, steps: &[Step], value: View<'a>) -> Followed {
+    fn containers(&mut self, steps: &[Step], value: View<'a>) -> SearchResult {
         self.has_descended = true;
         if matches!(value, View::Array(_) | View::Object(_)) {
             of_branch(self.follow(&steps[1..], value))?;
@@ -180,8 +180,8 @@ impl<'a> Search<'a, '_> {
         Ok(object.entry(name))
     }
 
-    fn note_missing(&mut self, name: &Value, is_last: bool) -> Followed {
-        if self.purpose != Purpose::Set || self.has_descended {
+    fn note_missing(&mut self, name: &Value, is_last: bool) -> SearchResult {
+        if self.purpose != SearchMode::Set || self.has_descended {
             return Ok(());
         }
         if !is_last {
@@ -192,13 +192,13 @@ impl<'a> Search<'a, '_> {
         Ok(())
     }
 
-    fn element(&mut self, array: View<'a>, index: i64, rest: &[Step]) -> Followed {
+    fn element(&mut self, array: View<'a>, index: i64, rest: &[Step]) -> SearchResult {
         let index = usize::try_from(index).map_err(|_| Error::OutOfRange)?;
         let element = array.as_array().and_then(|array| array.get(index)).ok_or(Error::OutOfRange)?;
         self.enter(Edge::Index(index), rest, element)
     }
 
-    fn enter(&mut self, edge: Edge<'a>, steps: &[Step], child: View<'a>) -> Followed {
+    fn enter(&mut self, edge: Edge<'a>, steps: &[Step], child: View<'a>) -> SearchResult {
         self.trail.push(edge);
         let result = self.follow(steps, child);
         self.trail.pop();
@@ -283,7 +283,7 @@ impl<'a> Search<'a, '_> {
             Operand::Literal(value) => return Ok(value.clone()),
             Operand::Path(path) => path,
         };
-        let found = path.search(self.root, Purpose::Read, self.budget);
+        let found = path.search(self.root, SearchMode::Read, self.budget);
         match (found.error, &found.matches[..]) {
             (Some(error), _) => Err(error),
             (_, [(View::Array(_) | View::Object(_), _)]) => Err(Error::InvalidPath),

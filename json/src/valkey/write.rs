@@ -1,7 +1,7 @@
 //! Computes the edits and results of a write, with Valkey's semantics.
 
 use super::edit::{Edit, Edits};
-use super::select::{Purpose, from_start};
+use super::select::{SearchMode, from_start};
 use super::syntax::Path;
 use super::{Error, pointer};
 use crate::parse::MAX_STORED_DEPTH;
@@ -47,7 +47,7 @@ pub enum Limits {
 
 /// The edits that a write will make, and the results for its reply.
 #[derive(Debug, Default)]
-pub struct Plan {
+pub struct WritePlan {
     pub edits: Edits,
     /// For each match: the new number, boolean or length, or the removed element. `None` if the match has the wrong
     /// type.
@@ -85,12 +85,12 @@ impl Write<'_> {
     /// Computes the write's edits and results without modifying the document.
     ///
     /// Requires: for JSON.SET and JSON.DEL, the path is not the [root](Path::is_root).
-    pub fn plan(&self, root: &Value, limits: Limits, budget: &mut Budget) -> Result<Plan, Error> {
+    pub fn plan(&self, root: &Value, limits: Limits, budget: &mut Budget) -> Result<WritePlan, Error> {
         let path = Path::parse(self.path);
         let purpose = match self.operation {
-            Operation::Set(..) => Purpose::Set,
-            Operation::Delete => Purpose::Delete,
-            _ => Purpose::Read,
+            Operation::Set(..) => SearchMode::Set,
+            Operation::Delete => SearchMode::Delete,
+            _ => SearchMode::Read,
         };
         let mut found = path.search(root.view(), purpose, budget);
         // JSON.TOGGLE handles path errors like a read command.
@@ -101,7 +101,7 @@ impl Write<'_> {
         found.deduplicate(found.matches.len());
         let (values, locations): (Vec<_>, _) =
             found.matches.iter().map(|(value, trail)| (*value, Location::of(trail))).unzip();
-        let mut plan = Plan { is_legacy: path.is_legacy, locations, ..Plan::default() };
+        let mut plan = WritePlan { is_legacy: path.is_legacy, locations, ..WritePlan::default() };
         match self.operation {
             Operation::Set(text, mode) => plan.set(root, found.missing, (text, mode), limits, budget)?,
             Operation::Delete => plan.delete(),
@@ -112,7 +112,7 @@ impl Write<'_> {
     }
 }
 
-impl Plan {
+impl WritePlan {
     fn set(
         &mut self,
         root: &Value,

@@ -5,7 +5,7 @@
 //! full, and removed when they are empty.
 
 use super::block::{self, Block, Size};
-use super::packed::Kind;
+use super::packed::PackedType;
 use super::{Node, Value, View};
 use std::ops::Range;
 use std::{iter, mem, slice};
@@ -19,7 +19,7 @@ const MAX_PARTS: usize = 64;
 
 /// A non-empty child of a branch node.
 #[derive(Clone)]
-pub(super) struct Part {
+pub(super) struct BranchChild {
     /// The number of elements in this part and those before it.
     end: usize,
     pub array: Value,
@@ -101,7 +101,7 @@ impl<'a> Array<'a> {
 
 /// Finds the child that contains `index` (the last child if out of range). Returns its position and the index of its
 /// first element.
-fn locate(parts: &[Part], index: usize) -> (usize, usize) {
+fn locate(parts: &[BranchChild], index: usize) -> (usize, usize) {
     let at = parts.partition_point(|part| part.end <= index).min(parts.len() - 1);
     (at, at.checked_sub(1).map_or(0, |before| parts[before].end))
 }
@@ -109,7 +109,7 @@ fn locate(parts: &[Part], index: usize) -> (usize, usize) {
 #[derive(Clone)]
 enum Leaf<'a> {
     Items(slice::Iter<'a, Value>),
-    Packed(Kind, &'a [u8]),
+    Packed(PackedType, &'a [u8]),
 }
 
 impl<'a> Iterator for Leaf<'a> {
@@ -158,7 +158,7 @@ impl ExactSizeIterator for Elements<'_> {}
 impl Value {
     /// Creates an array by moving the values out of `items`, which is left holding nulls or numbers.
     pub fn array(items: &mut [Value]) -> Value {
-        let kind = Kind::of(items);
+        let kind = PackedType::of(items);
         match items.len() {
             0 => Value::EMPTY_ARRAY,
             len if len <= kind.map_or(MAX_ITEMS, |_| MAX_PACKED) => leaf(items, kind),
@@ -267,7 +267,7 @@ pub(super) fn resized<R>(parent: &mut Size, child: &mut Value, change: impl FnOn
     result
 }
 
-fn leaf(items: &mut [Value], kind: Option<Kind>) -> Value {
+fn leaf(items: &mut [Value], kind: Option<PackedType>) -> Value {
     if let Some(kind) = kind {
         let mut bytes = Block::from_header_and_iter((), iter::repeat_n(0, items.len() * kind.width()));
         block::modify(&mut bytes, |bytes| kind.pack(items, bytes));
@@ -285,7 +285,7 @@ fn piece_len(len: usize, max: usize) -> usize {
 
 fn leaves(items: &mut [Value]) -> Vec<Value> {
     let mut leaves = Vec::new();
-    let is_packed = items.len() > MAX_ITEMS && Kind::of(items).is_some();
+    let is_packed = items.len() > MAX_ITEMS && PackedType::of(items).is_some();
     // Long inputs produce full leaves, which waste no memory. An overfull leaf is split in half, to leave room for
     // insertions.
     let len = match items.len() {
@@ -294,13 +294,13 @@ fn leaves(items: &mut [Value]) -> Vec<Value> {
         _ => MAX_ITEMS,
     };
     for piece in items.chunks_mut(len) {
-        let kind = Kind::of(piece);
+        let kind = PackedType::of(piece);
         leaves.push(leaf(piece, kind));
     }
     leaves
 }
 
-fn branch(mut parts: Vec<Part>) -> Value {
+fn branch(mut parts: Vec<BranchChild>) -> Value {
     parts.shrink_to_fit();
     let (mut end, mut bytes) = (0, branch_bytes(&parts));
     for part in &mut parts {
@@ -312,14 +312,14 @@ fn branch(mut parts: Vec<Part>) -> Value {
 }
 
 /// Returns the memory of a branch without its children.
-pub(super) fn branch_bytes(parts: &[Part]) -> usize {
-    size_of::<usize>() + size_of::<Vec<Part>>() + size_of_val(parts)
+pub(super) fn branch_bytes(parts: &[BranchChild]) -> usize {
+    size_of::<usize>() + size_of::<Vec<BranchChild>>() + size_of_val(parts)
 }
 
 fn branches(mut nodes: Vec<Value>) -> Vec<Value> {
     let len = piece_len(nodes.len(), MAX_PARTS);
     let parts =
-        |piece: &mut [Value]| piece.iter_mut().map(|node| Part { end: 0, array: mem::take(node) }).collect();
+        |piece: &mut [Value]| piece.iter_mut().map(|node| BranchChild { end: 0, array: mem::take(node) }).collect();
     nodes.chunks_mut(len).map(|piece| branch(parts(piece))).collect()
 }
 
@@ -345,7 +345,7 @@ fn splice(mut node: Value, range: Range<usize>, mut new: &[Value]) -> Vec<Value>
             let (first, _) = locate(parts, range.start);
             let mut nodes = Vec::with_capacity(parts.len() + 1);
             let mut start = 0;
-            for (at, Part { end, array }) in mem::take(Arc::make_mut(parts)).into_iter().enumerate() {
+            for (at, BranchChild { end, array }) in mem::take(Arc::make_mut(parts)).into_iter().enumerate() {
                 let inner = range.start.clamp(start, end) - start..range.end.clamp(start, end) - start;
                 if at == first {
                     nodes.extend(splice(array, inner, mem::take(&mut new)));

@@ -1,7 +1,7 @@
 //! Traversals of a value's memory blocks: measuring unshared memory, making deep copies, and defragmenting.
 
 use super::block::{self, Block};
-use super::wide::Wide;
+use super::wide::WideObject;
 use super::{Node, Value, array};
 use triomphe::Arc;
 
@@ -38,7 +38,7 @@ impl Value {
                 array::branch_bytes(parts)
                     + parts.iter().map(|part| part.array.unshared_bytes()).sum::<usize>()
             }
-            Node::Wide(_, wide) if wide.is_unique() => {
+            Node::WideObject(_, wide) if wide.is_unique() => {
                 let shared = |array: &Value| array.memory_bytes() - array.unshared_bytes();
                 wide.memory_bytes() - shared(&wide.names) - shared(&wide.values) - wide.table.shared_bytes()
             }
@@ -65,8 +65,8 @@ impl Value {
                 }
             }
             Node::Branch(_, parts) => Arc::make_mut(parts).iter_mut().for_each(|part| part.array.unshare()),
-            Node::Wide(_, wide) => {
-                let Wide { names, values, table } = Arc::make_mut(wide);
+            Node::WideObject(_, wide) => {
+                let WideObject { names, values, table } = Arc::make_mut(wide);
                 [names, values].into_iter().for_each(Value::unshare);
                 table.segments.iter_mut().for_each(|segment| _ = Arc::make_mut(segment));
             }
@@ -92,8 +92,8 @@ impl Value {
             Node::Branch(_, parts) => {
                 defragment_all(Arc::get_mut(parts)?.iter_mut().map(|part| &mut part.array), mover, from)
             }
-            Node::Wide(_, wide) => {
-                let Wide { names, values, .. } = Arc::get_mut(wide)?;
+            Node::WideObject(_, wide) => {
+                let WideObject { names, values, .. } = Arc::get_mut(wide)?;
                 defragment_all([names, values], mover, from)
             }
             _ => None,
@@ -113,9 +113,9 @@ impl Value {
                 });
             }
             Node::Branch(_, parts) => move_vec(parts, mover),
-            Node::Wide(_, wide) if wide.is_unique() => {
-                if mover.must_move(&**wide, size_of::<Wide>()) {
-                    *wide = Arc::new(Wide::clone(wide));
+            Node::WideObject(_, wide) if wide.is_unique() => {
+                if mover.must_move(&**wide, size_of::<WideObject>()) {
+                    *wide = Arc::new(WideObject::clone(wide));
                 }
                 Arc::make_mut(wide).table.segments.iter_mut().for_each(|segment| move_vec(segment, mover));
             }

@@ -17,7 +17,7 @@ pub use memory::BlockMover;
 pub use number::{ArithmeticError, Number, Operator};
 pub use object::{Members, Object};
 pub use packed::FloatType;
-pub(crate) use packed::Kind;
+pub(crate) use packed::PackedType;
 pub(crate) use shape::Names;
 pub use view::View;
 
@@ -55,14 +55,14 @@ enum Node {
     /// An array, or a leaf of a long one, with its length. The rest of the block is spare room.
     Items(u8, Size, Block<(), Value>),
     /// Like `Items`, but packed, for numbers of a single type.
-    Packed(packed::Kind, u16, Block<(), u8>),
+    Packed(packed::PackedType, u16, Block<(), u8>),
     /// A long array.
-    Branch(Size, Arc<Vec<array::Part>>),
+    Branch(Size, Arc<Vec<array::BranchChild>>),
     EmptyObject,
     /// An object with its length. Its names are in a block that similar objects share.
     Record(u8, Size, Block<shape::Shape, Value>),
     /// An object with many members, or a long name.
-    Wide(Size, Arc<wide::Wide>),
+    WideObject(Size, Arc<wide::WideObject>),
 }
 
 impl Value {
@@ -95,7 +95,7 @@ impl Value {
             Node::EmptyArray | Node::Items(..) | Node::Packed(..) | Node::Branch(..) => {
                 View::Array(Array(self))
             }
-            Node::EmptyObject | Node::Record(..) | Node::Wide(..) => View::Object(Object(self)),
+            Node::EmptyObject | Node::Record(..) | Node::WideObject(..) => View::Object(Object(self)),
         }
     }
 
@@ -152,7 +152,7 @@ impl Value {
             Node::Items(_, size, _)
             | Node::Branch(size, _)
             | Node::Record(_, size, _)
-            | Node::Wide(size, _) => size.get(),
+            | Node::WideObject(size, _) => size.get(),
             _ => 0,
         }
     }

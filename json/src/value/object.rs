@@ -4,7 +4,7 @@
 use super::array::{self, Array, Elements};
 use super::block::{self, Block, Size};
 use super::shape::{self, NameIter, Names, Shape};
-use super::wide::{self, Wide};
+use super::wide::{self, WideObject};
 use super::{Node, Value, View};
 use std::{mem, slice};
 use triomphe::Arc;
@@ -17,7 +17,7 @@ impl<'a> Object<'a> {
     pub fn len(self) -> usize {
         match &self.0.0 {
             Node::Record(len, ..) => usize::from(*len),
-            Node::Wide(_, wide) => wide.len(),
+            Node::WideObject(_, wide) => wide.len(),
             _ => 0,
         }
     }
@@ -37,7 +37,7 @@ impl<'a> Object<'a> {
                 let (position, name) = shape::find(&record.header.header, name)?;
                 Some((name, record.slice[position].view()))
             }
-            Node::Wide(_, wide) => {
+            Node::WideObject(_, wide) => {
                 let position = wide.position(name)?;
                 Some((wide.name(position), Array(&wide.values).get(position)?))
             }
@@ -49,12 +49,12 @@ impl<'a> Object<'a> {
     pub fn iter(self) -> Members<'a> {
         Members(match &self.0.0 {
             Node::Record(.., record) => {
-                Source::Record(NameIter(&record.header.header.slice), record.slice.iter())
+                MembersRepr::Record(NameIter(&record.header.header.slice), record.slice.iter())
             }
-            Node::Wide(_, wide) => {
-                Source::Wide(Box::new([&wide.names, &wide.values].map(|all| Array(all).iter())))
+            Node::WideObject(_, wide) => {
+                MembersRepr::WideObject(Box::new([&wide.names, &wide.values].map(|all| Array(all).iter())))
             }
-            _ => Source::Record(NameIter(&[]), [].iter()),
+            _ => MembersRepr::Record(NameIter(&[]), [].iter()),
         })
     }
 
@@ -74,18 +74,18 @@ impl<'a> Object<'a> {
             Node::Record(.., record) => {
                 shape::find(&record.header.header, name).map(|(position, _)| position)
             }
-            Node::Wide(_, wide) => wide.position(name),
+            Node::WideObject(_, wide) => wide.position(name),
             _ => None,
         }
     }
 }
 
 /// The names and values of an object.
-pub struct Members<'a>(Source<'a>);
+pub struct Members<'a>(MembersRepr<'a>);
 
-enum Source<'a> {
+enum MembersRepr<'a> {
     Record(NameIter<'a>, slice::Iter<'a, Value>),
-    Wide(Box<[Elements<'a>; 2]>),
+    WideObject(Box<[Elements<'a>; 2]>),
 }
 
 impl<'a> Iterator for Members<'a> {
@@ -94,8 +94,8 @@ impl<'a> Iterator for Members<'a> {
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         match &mut self.0 {
-            Source::Record(names, values) => Some((names.next()?, values.next()?.view())),
-            Source::Wide(both) => Some((wide::text(both[0].next()?), both[1].next()?)),
+            MembersRepr::Record(names, values) => Some((names.next()?, values.next()?.view())),
+            MembersRepr::WideObject(both) => Some((wide::text(both[0].next()?), both[1].next()?)),
         }
     }
 }
@@ -117,8 +117,8 @@ impl Value {
             return Value::object(&list(names).0, &mut values);
         }
         let mut names: Vec<_> = names.into_iter().map(Value::from_utf8).collect();
-        let wide = Wide { names: Value::array(&mut names), values: Value::array(&mut values), table };
-        Value(Node::Wide(Size::new(wide.memory_bytes()), Arc::new(wide)))
+        let wide = WideObject { names: Value::array(&mut names), values: Value::array(&mut values), table };
+        Value(Node::WideObject(Size::new(wide.memory_bytes()), Arc::new(wide)))
     }
 
     /// Creates an object. If a name is repeated, the last value wins.
@@ -136,7 +136,7 @@ impl Value {
             Node::Record(_, size, record) => {
                 Some(block::modify(record, |values| array::resized(size, &mut values[position], change)))
             }
-            Node::Wide(size, wide) => {
+            Node::WideObject(size, wide) => {
                 change_wide(size, wide, |wide| wide.values.update_element(position, change))
             }
             _ => None,
@@ -167,7 +167,7 @@ impl Value {
                 all.extend(values.iter_mut().map(mem::take));
                 *self = Value::object(&[&record.header.header.slice, names].concat(), &mut all);
             }
-            Node::Wide(size, wide) => change_wide(size, wide, |wide| {
+            Node::WideObject(size, wide) => change_wide(size, wide, |wide| {
                 NameIter(names).zip(values).for_each(|(name, value)| wide.push(name, mem::take(value)));
             }),
             _ => {}
@@ -180,9 +180,9 @@ impl Value {
         /// each one.
         const MANY: usize = 64;
         let position = |object: &Value, name: &Value| Object(object).position(wide::text(name.view()));
-        if matches!(self.0, Node::Wide(..)) && names.len() < MANY.min(Object(self).len()) {
+        if matches!(self.0, Node::WideObject(..)) && names.len() < MANY.min(Object(self).len()) {
             for name in names {
-                if let (Some(position), Node::Wide(size, wide)) = (position(self, name), &mut self.0) {
+                if let (Some(position), Node::WideObject(size, wide)) = (position(self, name), &mut self.0) {
                     change_wide(size, wide, |wide| wide.shift_remove(position));
                 }
             }
@@ -201,7 +201,7 @@ impl Value {
         let Some(position) = Object(self).position(name) else { return false };
         let last = Object(self).len() - 1;
         match &mut self.0 {
-            Node::Wide(size, wide) if last > 0 => change_wide(size, wide, |wide| wide.swap_remove(position)),
+            Node::WideObject(size, wide) if last > 0 => change_wide(size, wide, |wide| wide.swap_remove(position)),
             Node::Record(len, size, record) if last > 0 => {
                 let before = own_bytes(record) + record.slice[position].memory_bytes();
                 block::modify(record, |values| values.swap(position, last));
@@ -235,7 +235,7 @@ fn own_bytes(record: &Block<Shape, Value>) -> usize {
     block::bytes(record) + block::bytes(&record.header.header)
 }
 
-fn change_wide<R>(size: &mut Size, wide: &mut Arc<Wide>, change: impl FnOnce(&mut Wide) -> R) -> R {
+fn change_wide<R>(size: &mut Size, wide: &mut Arc<WideObject>, change: impl FnOnce(&mut WideObject) -> R) -> R {
     let result = change(Arc::make_mut(wide));
     *size = Size::new(wide.memory_bytes());
     result

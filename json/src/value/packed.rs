@@ -28,7 +28,7 @@ impl FloatType {
 
 /// The element type of a packed array. Elements are little-endian.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Kind {
+pub(crate) enum PackedType {
     I8,
     U8,
     I16,
@@ -42,53 +42,53 @@ pub(crate) enum Kind {
     F64,
 }
 
-impl Kind {
+impl PackedType {
     /// Returns the narrowest kind that holds all items, if there is one.
-    pub(crate) fn of(items: &[Value]) -> Option<Kind> {
+    pub(crate) fn of(items: &[Value]) -> Option<PackedType> {
         match items.first()?.0 {
-            Node::Int(_) => Kind::of_integers(items),
-            Node::Float(_) => Kind::of_floats(items),
+            Node::Int(_) => PackedType::of_integers(items),
+            Node::Float(_) => PackedType::of_floats(items),
             _ => None,
         }
     }
 
-    fn of_integers(items: &[Value]) -> Option<Kind> {
+    fn of_integers(items: &[Value]) -> Option<PackedType> {
         let (mut min, mut max) = (0, 0);
         for item in items {
             let Node::Int(value) = item.0 else { return None };
             (min, max) = (value.min(min), value.max(max));
         }
-        let fits = |kind: &Kind| match 8 * kind.width() {
-            bits if matches!(kind, Kind::U8 | Kind::U16 | Kind::U32) => min == 0 && max < 1 << bits,
+        let fits = |kind: &PackedType| match 8 * kind.width() {
+            bits if matches!(kind, PackedType::U8 | PackedType::U16 | PackedType::U32) => min == 0 && max < 1 << bits,
             bits => min >= -1 << (bits - 1) && max < 1 << (bits - 1),
         };
-        let narrow = [Kind::I8, Kind::U8, Kind::I16, Kind::U16, Kind::I32, Kind::U32];
-        Some(narrow.into_iter().find(fits).unwrap_or(Kind::I64))
+        let narrow = [PackedType::I8, PackedType::U8, PackedType::I16, PackedType::U16, PackedType::I32, PackedType::U32];
+        Some(narrow.into_iter().find(fits).unwrap_or(PackedType::I64))
     }
 
-    fn of_floats(items: &[Value]) -> Option<Kind> {
+    fn of_floats(items: &[Value]) -> Option<PackedType> {
         if !items.iter().all(|item| matches!(item.0, Node::Float(_))) {
             return None;
         }
         let holds = |float: FloatType| items.iter().filter_map(Value::as_f64).all(|x| float.round(x) == x);
         Some(if !holds(FloatType::F32) {
-            Kind::F64
+            PackedType::F64
         } else if holds(FloatType::F16) {
-            Kind::F16
+            PackedType::F16
         } else if holds(FloatType::Bf16) {
-            Kind::Bf16
+            PackedType::Bf16
         } else {
-            Kind::F32
+            PackedType::F32
         })
     }
 
     #[inline]
     pub(crate) fn width(self) -> usize {
         match self {
-            Kind::I8 | Kind::U8 => 1,
-            Kind::I16 | Kind::U16 | Kind::F16 | Kind::Bf16 => 2,
-            Kind::I32 | Kind::U32 | Kind::F32 => 4,
-            Kind::I64 | Kind::F64 => 8,
+            PackedType::I8 | PackedType::U8 => 1,
+            PackedType::I16 | PackedType::U16 | PackedType::F16 | PackedType::Bf16 => 2,
+            PackedType::I32 | PackedType::U32 | PackedType::F32 => 4,
+            PackedType::I64 | PackedType::F64 => 8,
         }
     }
 
@@ -107,9 +107,9 @@ impl Kind {
     /// Encodes `items` into `out`. Requires: this type can represent every item.
     pub(crate) fn pack(self, items: &[Value], out: &mut [u8]) {
         let bits = |item: &Value| match (self, &item.0) {
-            (Kind::F16, Node::Float(value)) => u64::from(f16::from_f64(*value).to_bits()),
-            (Kind::Bf16, Node::Float(value)) => u64::from(bf16::from_f64(*value).to_bits()),
-            (Kind::F32, Node::Float(value)) => u64::from((*value as f32).to_bits()),
+            (PackedType::F16, Node::Float(value)) => u64::from(f16::from_f64(*value).to_bits()),
+            (PackedType::Bf16, Node::Float(value)) => u64::from(bf16::from_f64(*value).to_bits()),
+            (PackedType::F32, Node::Float(value)) => u64::from((*value as f32).to_bits()),
             (_, Node::Float(value)) => value.to_bits(),
             (_, Node::Int(value)) => *value as u64,
             _ => unreachable!("only numbers are packed"),
@@ -131,17 +131,17 @@ impl Kind {
     #[inline]
     pub(crate) fn read(self, bytes: &[u8]) -> Option<Number> {
         Some(match self {
-            Kind::I8 => Number::Int(i8::from_le_bytes(*bytes.first_chunk()?).into()),
-            Kind::U8 => Number::Int((*bytes.first()?).into()),
-            Kind::I16 => Number::Int(i16::from_le_bytes(*bytes.first_chunk()?).into()),
-            Kind::U16 => Number::Int(u16::from_le_bytes(*bytes.first_chunk()?).into()),
-            Kind::I32 => Number::Int(i32::from_le_bytes(*bytes.first_chunk()?).into()),
-            Kind::U32 => Number::Int(u32::from_le_bytes(*bytes.first_chunk()?).into()),
-            Kind::I64 => Number::Int(i64::from_le_bytes(*bytes.first_chunk()?)),
-            Kind::F16 => Number::Float(f16::from_le_bytes(*bytes.first_chunk()?).to_f64()),
-            Kind::Bf16 => Number::Float(bf16::from_le_bytes(*bytes.first_chunk()?).to_f64()),
-            Kind::F32 => Number::Float(f32::from_le_bytes(*bytes.first_chunk()?).into()),
-            Kind::F64 => Number::Float(f64::from_le_bytes(*bytes.first_chunk()?)),
+            PackedType::I8 => Number::Int(i8::from_le_bytes(*bytes.first_chunk()?).into()),
+            PackedType::U8 => Number::Int((*bytes.first()?).into()),
+            PackedType::I16 => Number::Int(i16::from_le_bytes(*bytes.first_chunk()?).into()),
+            PackedType::U16 => Number::Int(u16::from_le_bytes(*bytes.first_chunk()?).into()),
+            PackedType::I32 => Number::Int(i32::from_le_bytes(*bytes.first_chunk()?).into()),
+            PackedType::U32 => Number::Int(u32::from_le_bytes(*bytes.first_chunk()?).into()),
+            PackedType::I64 => Number::Int(i64::from_le_bytes(*bytes.first_chunk()?)),
+            PackedType::F16 => Number::Float(f16::from_le_bytes(*bytes.first_chunk()?).to_f64()),
+            PackedType::Bf16 => Number::Float(bf16::from_le_bytes(*bytes.first_chunk()?).to_f64()),
+            PackedType::F32 => Number::Float(f32::from_le_bytes(*bytes.first_chunk()?).into()),
+            PackedType::F64 => Number::Float(f64::from_le_bytes(*bytes.first_chunk()?)),
         })
     }
 }

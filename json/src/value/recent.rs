@@ -8,7 +8,7 @@ use foldhash::fast::FixedState;
 use std::cell::RefCell;
 use std::hash::BuildHasher;
 
-const PLACES: usize = 2048;
+const CACHE_ENTRIES: usize = 2048;
 /// Strings longer than this use a smaller cache, because a cache keeps its blocks alive after their documents are
 /// deleted.
 const MAX_TEXT_BYTES: usize = 256;
@@ -18,20 +18,20 @@ const MAX_LONG_TEXT_BYTES: usize = 32 << 10;
 const MAX_NAMES_BYTES: usize = 4096;
 
 #[derive(Clone, Default)]
-struct Place {
+struct CacheEntry {
     last_hash: u64,
     kept: Option<Block<(), u8>>,
 }
 
-struct Table(Vec<Place>);
+struct InternCache(Vec<CacheEntry>);
 
 thread_local! {
-    static TEXTS: RefCell<Table> = RefCell::new(Table(vec![Place::default(); PLACES]));
-    static LONG_TEXTS: RefCell<Table> = RefCell::new(Table(vec![Place::default(); PLACES / 32]));
-    static NAMES: RefCell<Table> = RefCell::new(Table(vec![Place::default(); PLACES / 4]));
+    static TEXTS: RefCell<InternCache> = RefCell::new(InternCache(vec![CacheEntry::default(); CACHE_ENTRIES]));
+    static LONG_TEXTS: RefCell<InternCache> = RefCell::new(InternCache(vec![CacheEntry::default(); CACHE_ENTRIES / 32]));
+    static NAMES: RefCell<InternCache> = RefCell::new(InternCache(vec![CacheEntry::default(); CACHE_ENTRIES / 4]));
 }
 
-impl Table {
+impl InternCache {
     /// Returns a block containing `bytes`. On a cache miss, returns `None` unless `is_valid` returns true.
     #[inline]
     fn share(&mut self, bytes: &[u8], is_valid: impl FnOnce() -> bool) -> Option<Block<(), u8>> {

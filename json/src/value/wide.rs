@@ -1,4 +1,4 @@
-//! `Wide`: a large object. Its names and values are two arrays, and a hash table finds the position of a name.
+//! `WideObject`: a large object. Its names and values are two arrays, and a hash table finds the position of a name.
 
 use super::array::Array;
 use super::{Value, View};
@@ -11,36 +11,36 @@ const SEGMENT_LEN: usize = 1024;
 const FREE: u32 = 0;
 
 #[derive(Clone)]
-pub(super) struct Wide {
+pub(super) struct WideObject {
     pub names: Value,
     pub values: Value,
-    pub table: Table,
+    pub table: NameIndex,
 }
 
 /// Maps member names to positions, using open addressing with linear probing. A bucket is [`FREE`], or holds a position
 /// plus 1 in the bits of `mask`. Its other bits come from the name's hash, so a lookup rarely reads a non-matching
 /// name.
 #[derive(Clone)]
-pub(super) struct Table {
+pub(super) struct NameIndex {
     pub segments: Vec<Arc<Vec<u32>>>,
     mask: usize,
     hasher: RandomState,
 }
 
-impl Table {
-    fn new(names: usize) -> Table {
-        let places = (names + names / 3 + 1).next_power_of_two();
-        let segment = |_| Arc::new(vec![FREE; places.min(SEGMENT_LEN)]);
-        let segments = (0..places.div_ceil(SEGMENT_LEN)).map(segment).collect();
-        Table { segments, mask: places - 1, hasher: RandomState::default() }
+impl NameIndex {
+    fn new(names: usize) -> NameIndex {
+        let buckets = (names + names / 3 + 1).next_power_of_two();
+        let segment = |_| Arc::new(vec![FREE; buckets.min(SEGMENT_LEN)]);
+        let segments = (0..buckets.div_ceil(SEGMENT_LEN)).map(segment).collect();
+        NameIndex { segments, mask: buckets - 1, hasher: RandomState::default() }
     }
 
-    fn get(&self, place: usize) -> u32 {
-        self.segments[place / SEGMENT_LEN][place % SEGMENT_LEN]
+    fn get(&self, bucket: usize) -> u32 {
+        self.segments[bucket / SEGMENT_LEN][bucket % SEGMENT_LEN]
     }
 
-    fn set(&mut self, place: usize, entry: u32) {
-        Arc::make_mut(&mut self.segments[place / SEGMENT_LEN])[place % SEGMENT_LEN] = entry;
+    fn set(&mut self, bucket: usize, entry: u32) {
+        Arc::make_mut(&mut self.segments[bucket / SEGMENT_LEN])[bucket % SEGMENT_LEN] = entry;
     }
 
     fn hash(&self, name: &[u8]) -> usize {
@@ -51,10 +51,10 @@ impl Table {
         (entry as usize & self.mask).checked_sub(1)
     }
 
-    /// Stores a member's position and hash bits in the bucket `place`.
-    fn put(&mut self, place: usize, hash: usize, position: usize) {
+    /// Stores a member's position and hash bits in the bucket `bucket`.
+    fn put(&mut self, bucket: usize, hash: usize, position: usize) {
         let entry = u32::try_from(hash & !self.mask | (position + 1)).expect("fewer than 2^32 members");
-        self.set(place, entry);
+        self.set(bucket, entry);
     }
 
     /// Requires: the name is not already in the table.
@@ -65,14 +65,14 @@ impl Table {
 
     /// Returns the bucket and the member position that `is_match` accepts, or else a free bucket for this hash.
     fn probe(&self, hash: usize, is_match: impl Fn(usize) -> bool) -> (usize, Option<usize>) {
-        let mut place = hash & self.mask;
+        let mut bucket = hash & self.mask;
         loop {
-            let entry = self.get(place);
-            let Some(position) = self.position(entry) else { return (place, None) };
+            let entry = self.get(bucket);
+            let Some(position) = self.position(entry) else { return (bucket, None) };
             if (entry as usize ^ hash) & !self.mask == 0 && is_match(position) {
-                return (place, Some(position));
+                return (bucket, Some(position));
             }
-            place = (place + 1) & self.mask;
+            bucket = (bucket + 1) & self.mask;
         }
     }
 
@@ -98,15 +98,15 @@ pub(super) fn text(name: View<'_>) -> &[u8] {
 pub(super) fn without_duplicates<'a>(
     members: impl Iterator<Item = (&'a [u8], Value)>,
     count: usize,
-) -> (Vec<&'a [u8]>, Vec<Value>, Table) {
+) -> (Vec<&'a [u8]>, Vec<Value>, NameIndex) {
     let (mut names, mut values) = (Vec::with_capacity(count), Vec::with_capacity(count));
-    let mut table = Table::new(count);
+    let mut table = NameIndex::new(count);
     for (name, value) in members {
         let hash = table.hash(name);
         match table.probe(hash, |position| names[position] == name) {
             (_, Some(position)) => values[position] = value,
-            (place, None) => {
-                table.put(place, hash, names.len());
+            (bucket, None) => {
+                table.put(bucket, hash, names.len());
                 names.push(name);
                 values.push(value);
             }
@@ -115,7 +115,7 @@ pub(super) fn without_duplicates<'a>(
     (names, values, table)
 }
 
-impl Wide {
+impl WideObject {
     pub(super) fn len(&self) -> usize {
         Array(&self.names).len()
     }
@@ -142,10 +142,10 @@ impl Wide {
     /// Removes a member, and moves the last one to its position.
     pub(super) fn swap_remove(&mut self, position: usize) {
         let last = self.len() - 1;
-        self.free(self.place_of(position).0);
+        self.free(self.bucket_of(position).0);
         if position != last {
-            let (place, hash) = self.place_of(last);
-            self.table.put(place, hash, position);
+            let (bucket, hash) = self.bucket_of(last);
+            self.table.put(bucket, hash, position);
         }
         for array in [&mut self.names, &mut self.values] {
             let moved = Array(array).get(last).map(View::to_value).unwrap_or_default();
@@ -159,7 +159,7 @@ impl Wide {
 
     /// Removes a member, and moves all later ones up.
     pub(super) fn shift_remove(&mut self, position: usize) {
-        self.free(self.place_of(position).0);
+        self.free(self.bucket_of(position).0);
         for array in [&mut self.names, &mut self.values] {
             array.splice(position..position + 1, &[]);
         }
@@ -177,7 +177,7 @@ impl Wide {
     }
 
     /// Returns a member's bucket, and the hash of its name.
-    fn place_of(&self, position: usize) -> (usize, usize) {
+    fn bucket_of(&self, position: usize) -> (usize, usize) {
         let hash = self.table.hash(self.name(position));
         (self.table.probe(hash, |found| found == position).0, hash)
     }
@@ -185,27 +185,27 @@ impl Wide {
     /// Clears a bucket, and shifts back the entries whose probe sequence passed through it.
     fn free(&mut self, mut hole: usize) {
         let mask = self.table.mask;
-        let mut place = (hole + 1) & mask;
-        while let Some(position) = self.table.position(self.table.get(place)) {
+        let mut bucket = (hole + 1) & mask;
+        while let Some(position) = self.table.position(self.table.get(bucket)) {
             let home = self.table.hash(self.name(position)) & mask;
-            if place.wrapping_sub(home) & mask >= place.wrapping_sub(hole) & mask {
-                self.table.set(hole, self.table.get(place));
-                hole = place;
+            if bucket.wrapping_sub(home) & mask >= bucket.wrapping_sub(hole) & mask {
+                self.table.set(hole, self.table.get(bucket));
+                hole = bucket;
             }
-            place = (place + 1) & mask;
+            bucket = (bucket + 1) & mask;
         }
         self.table.set(hole, FREE);
     }
 
     fn rebuild_table(&mut self) {
-        self.table = Table::new(self.len() + 1);
+        self.table = NameIndex::new(self.len() + 1);
         for (position, name) in Array(&self.names).iter().enumerate() {
             self.table.insert(text(name), position);
         }
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        let own = size_of::<usize>() + size_of::<Wide>() + self.table.memory_bytes();
+        let own = size_of::<usize>() + size_of::<WideObject>() + self.table.memory_bytes();
         own + self.names.memory_bytes() + self.values.memory_bytes()
     }
 }

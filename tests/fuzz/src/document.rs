@@ -1,7 +1,7 @@
 //! A JSON document as text or CBOR, a line break, and a path: the matches must be usable.
 
 use crate::values;
-use json::{Budget, Copies, Location, Path, SetMode, Value};
+use json::{Budget, CopyMode, Location, Path, SetMode, Value};
 use keyspace::types::json::JsonValue;
 
 /// Returns the parts that are valid.
@@ -28,8 +28,8 @@ pub fn check(input: &[u8]) {
     let mut changed = [(); 3].map(|()| root.clone());
     let new = Value::parse(br#"{"a":null,"b":[1]}"#).expect("it is valid");
     if let Ok(Some(target)) = path.target(root, SetMode::Always, &mut Budget::default()) {
-        changed[0].set(target.clone(), &new, Copies::Separate);
-        changed[1].merge(target, &new, Copies::Separate);
+        changed[0].set(target.clone(), &new, CopyMode::Separate);
+        changed[1].merge(target, &new, CopyMode::Separate);
     }
     Location::keep_outermost(&mut locations);
     locations.dedup();

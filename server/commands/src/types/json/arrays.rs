@@ -5,7 +5,7 @@ use super::valkey::syntax;
 use super::values::{self, ReplyFormat, NEEDS_RESP3};
 use super::{NO_ARRAY, READS_AND_WRITES, ROOT, WRITES, error, integer, rules};
 use crate::common::prelude::*;
-use json::{Array, Copies, Format, Path, Value, View};
+use json::{Array, CopyMode, Format, Path, Value, View};
 use protocol::Resp;
 use protocol::number::parse_i64;
 
@@ -56,8 +56,8 @@ fn insert(
             return Err(ReplyError::of_state("ERR recursion limit exceeded"));
         }
         match copies {
-            Copies::Shared => array.splice(at..at, &new),
-            Copies::Separate => {
+            CopyMode::Shared => array.splice(at..at, &new),
+            CopyMode::Separate => {
                 array.splice(at..at, &Vec::from_iter(new.iter().map(|value| copies.make(value.clone()))))
             }
         }

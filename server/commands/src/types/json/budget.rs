@@ -4,7 +4,7 @@ use super::error;
 use crate::common::prelude::*;
 use crate::common::room::MemoryCheck;
 use foldhash::HashSet;
-use json::{Budget, Copies, Value};
+use json::{Budget, CopyMode, Value};
 
 /// Returns a command's budget. Commands from the master or the AOF were already accepted once, so they are unlimited.
 pub(super) fn of(cx: &Cx<'_>) -> Budget {
@@ -34,8 +34,8 @@ pub(super) fn pay_for_copies(
     room: MemoryCheck<'_>,
     bytes: usize,
     freed_bytes: usize,
-) -> Result<Copies, ReplyError> {
+) -> Result<CopyMode, ReplyError> {
     let has_room = room.for_copies(bytes.saturating_sub(freed_bytes) as u64)?;
     budget.spend_bytes(bytes).map_err(error)?;
-    Ok(if has_room && bytes > 0 { Copies::Separate } else { Copies::Shared })
+    Ok(if has_room && bytes > 0 { CopyMode::Separate } else { CopyMode::Shared })
 }

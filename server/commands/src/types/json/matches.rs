@@ -3,7 +3,7 @@
 use super::{NO_KEY, NO_PATH, budget, document_mut, error, parse_path};
 use crate::common::prelude::*;
 use crate::common::room::MemoryCheck;
-use json::{Copies, Location, Value, View};
+use json::{CopyMode, Location, Value, View};
 use protocol::Reply;
 
 /// What a command does with each match.
@@ -40,7 +40,7 @@ impl<'a> Change<'a> {
     pub(super) fn run<R>(
         &self,
         cx: &mut Cx<'_>,
-        mut change: impl FnMut(&mut Value, &Location, Copies) -> Result<R, ReplyError>,
+        mut change: impl FnMut(&mut Value, &Location, CopyMode) -> Result<R, ReplyError>,
     ) -> Result<Results<R>, ReplyError> {
         let room = MemoryCheck::of(cx);
         let mut budget = budget::of(cx);

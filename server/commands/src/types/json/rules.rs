@@ -9,7 +9,7 @@
 use super::valkey::{self, Parser, ValkeyBehavior};
 use crate::common::prelude::*;
 use crate::exec::handlers::Handler;
-use json::valkey::{Agreement, Path};
+use json::valkey::{RedisCompatibility, Path};
 use keyspace::types::json::JsonValue;
 use protocol::Argv;
 use protocol::json_rules::{self, Mark, Rules, Writer};
@@ -62,7 +62,7 @@ pub(super) fn write(cx: &mut Cx<'_>, args: &mut Args<'_>, in_redis: Handler, par
     };
     if rules == Rules::Valkey && given.is_none() && is_from_file(cx) {
         let verdict = valkey::compare(cx, argv, parse);
-        cx.session.json_evidence.is_ambiguous |= verdict == ValkeyBehavior::Runs(Agreement::None);
+        cx.session.json_evidence.is_ambiguous |= verdict == ValkeyBehavior::Runs(RedisCompatibility::None);
         cx.session.json_evidence.contradicts_writer |= verdict == ValkeyBehavior::Refuses;
     }
     let (mark, result) =
@@ -70,7 +70,7 @@ pub(super) fn write(cx: &mut Cx<'_>, args: &mut Args<'_>, in_redis: Handler, par
             Some(request) => {
                 let must_compare = cx.keys.is_logged() || is_stream && given.is_none();
                 let result = request.and_then(|request| valkey::write(cx, argv, &request, must_compare));
-                let is_portable = matches!(result, Ok(Agreement::ExceptOrder | Agreement::Full));
+                let is_portable = matches!(result, Ok(RedisCompatibility::ExceptOrder | RedisCompatibility::Full));
                 (Some(Mark { rules, is_portable }), result.map(drop))
             }
             None if rules == Rules::Valkey && is_logged_write => return Err(NOT_IN_VALKEY),
@@ -95,7 +95,7 @@ fn write_as_redis(
     let is_for_valkey = is_passed_on && cx.server.replication.has_valkey_reader();
     let is_unknown = writer(cx, argv.name()) == Writer::Unknown;
     let verdict = (is_for_valkey || is_unknown).then(|| valkey::compare(cx, argv, parse));
-    let is_portable = matches!(verdict, Some(ValkeyBehavior::Runs(Agreement::ExceptOrder | Agreement::Full)));
+    let is_portable = matches!(verdict, Some(ValkeyBehavior::Runs(RedisCompatibility::ExceptOrder | RedisCompatibility::Full)));
     let needs_mark = is_for_valkey
         || Mark::of(argv.name()).is_some()
         || cx.settings.json_log_rules.is_some()
@@ -103,7 +103,7 @@ fn write_as_redis(
     let mark = needs_mark.then_some(Mark { rules: Rules::Redis, is_portable });
     let result = handler(cx, args);
     let has_changed = cx.keys.changes() > changes_before;
-    if is_unknown && verdict == Some(ValkeyBehavior::Runs(Agreement::None)) {
+    if is_unknown && verdict == Some(ValkeyBehavior::Runs(RedisCompatibility::None)) {
         cx.session.json_evidence.is_ambiguous = true;
         // Balas logs only writes that change something.
         cx.session.json_evidence.contradicts_writer |= !has_changed;

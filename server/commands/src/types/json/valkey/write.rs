@@ -1,5 +1,5 @@
 //! Runs JSON writes with Valkey's semantics. A write that would behave differently in Redis is logged as its
-//! [effects](Effect).
+//! [effects](ReplicatedCommand).
 
 use super::super::{budget, document_mut, rules, set, values};
 use super::syntax::{Parser, Request};
@@ -7,7 +7,7 @@ use super::{NO_KEY, SYNTAX, WRONG_TYPE, error};
 use crate::common::prelude::*;
 use crate::common::room::MemoryCheck;
 use foldhash::HashMap;
-use json::valkey::{Agreement, Edits, Effect, Error, Limits, Operation, Path, Plan, Write};
+use json::valkey::{RedisCompatibility, Edits, ReplicatedCommand, Error, Limits, Operation, Path, WritePlan, Write};
 use json::{Budget, Format, MAX_DEPTH, Selection, SetMode, Value, View};
 use keyspace::types::json::JsonValue;
 use keyspace::types::number::general_text;
@@ -26,7 +26,7 @@ enum Change {
     /// Sets the whole document, and removes its time to live.
     Replace(Value),
     Delete,
-    Within(Plan),
+    Within(WritePlan),
     /// NX or XX prevents the write, or JSON.DEL finds nothing. Valkey does not log that.
     Nothing,
 }
@@ -36,20 +36,20 @@ enum Change {
 pub(crate) enum ValkeyBehavior {
     /// Valkey would reject or ignore the command, and so would not log it.
     Refuses,
-    Runs(Agreement),
+    Runs(RedisCompatibility),
 }
 
 /// Why a write cannot be planned.
 enum Failure {
     Key(ReplyError),
-    Plan(Error),
+    WritePlan(Error),
 }
 
 impl From<Failure> for ReplyError {
     fn from(failure: Failure) -> ReplyError {
         match failure {
             Failure::Key(reply) => reply,
-            Failure::Plan(reason) => error(reason),
+            Failure::WritePlan(reason) => error(reason),
         }
     }
 }
@@ -70,7 +70,7 @@ fn plan(
         | (Operation::Set(_, SetMode::IfMissing), Some(_), true)
         | (Operation::Delete, None, _) => Ok(Change::Nothing),
         (Operation::Set(text, _), _, true) => {
-            limits.parse(text, 0).map(Change::Replace).map_err(Failure::Plan)
+            limits.parse(text, 0).map(Change::Replace).map_err(Failure::WritePlan)
         }
         (Operation::Delete, _, true) => Ok(Change::Delete),
         (Operation::Set(..), None, _) => Err(Failure::Key(NOT_AT_ROOT)),
@@ -78,7 +78,7 @@ fn plan(
         (operation, Some(root), _) => match write.plan(root, limits, budget) {
             Ok(plan) if plan.is_prevented => Ok(Change::Nothing),
             Err(Error::InvalidPath) if matches!(operation, Operation::Delete) => Ok(Change::Nothing),
-            planned => planned.map(Change::Within).map_err(Failure::Plan),
+            planned => planned.map(Change::Within).map_err(Failure::WritePlan),
         },
     }
 }
@@ -107,9 +107,9 @@ fn plan_all<'k>(
 /// Returns whether Redis would produce the same documents.
 ///
 /// Requires: `changes` come from [`plan_all`], and have not been applied.
-fn agreement<'k>(cx: &Cx<'_>, request: &Request<'k>, changes: &[Change]) -> Agreement {
+fn agreement<'k>(cx: &Cx<'_>, request: &Request<'k>, changes: &[Change]) -> RedisCompatibility {
     let mut budget = budget::MultiKeyBudget::new(cx);
-    let mut worst = Agreement::Full;
+    let mut worst = RedisCompatibility::Full;
     for ((key, write), change) in request.writes().zip(changes) {
         let own = match (change, cx.keys.held_typed::<JsonValue>(key), &write.operation) {
             (Change::Within(plan), Some(document), _) => {
@@ -118,10 +118,10 @@ fn agreement<'k>(cx: &Cx<'_>, request: &Request<'k>, changes: &[Change]) -> Agre
             (Change::Replace(new), _, Operation::Set(text, _)) => {
                 let has_expiry = cx.keys.held(key).and_then(Entry::expire_at_ms).is_some();
                 let is_accepted = !text.contains(&0) && new.view().depth() <= MAX_DEPTH;
-                if is_accepted && !has_expiry { Agreement::Full } else { Agreement::None }
+                if is_accepted && !has_expiry { RedisCompatibility::Full } else { RedisCompatibility::None }
             }
-            (Change::Nothing, Some(_), _) if !Path::is_root(write.path) => Agreement::None,
-            _ => Agreement::Full,
+            (Change::Nothing, Some(_), _) if !Path::is_root(write.path) => RedisCompatibility::None,
+            _ => RedisCompatibility::Full,
         };
         worst = worst.min(own);
     }
@@ -137,9 +137,9 @@ fn agreement<'k>(cx: &Cx<'_>, request: &Request<'k>, changes: &[Change]) -> Agre
             _ => None,
         });
         let within = plans.clone().count();
-        all.len() > 1 && within > 0 && (within < all.len() || Plan::may_interfere(plans))
+        all.len() > 1 && within > 0 && (within < all.len() || WritePlan::may_interfere(plans))
     };
-    if by_key.values().any(may_interfere) { Agreement::None } else { worst }
+    if by_key.values().any(may_interfere) { RedisCompatibility::None } else { worst }
 }
 
 /// Determines what Valkey would do with a command, without changing anything.
@@ -148,24 +148,24 @@ pub(crate) fn compare(cx: &mut Cx<'_>, argv: Argv<'_>, parse: Parser) -> ValkeyB
     match plan_all(cx, &request, &mut budget::MultiKeyBudget::new(cx)) {
         Ok(changes) if matches!(changes[..], [Change::Nothing]) => ValkeyBehavior::Refuses,
         Ok(changes) => ValkeyBehavior::Runs(agreement(cx, &request, &changes)),
-        Err(Failure::Plan(Error::TooComplex(_) | Error::Undefined)) => ValkeyBehavior::Runs(Agreement::None),
+        Err(Failure::WritePlan(Error::TooComplex(_) | Error::Undefined)) => ValkeyBehavior::Runs(RedisCompatibility::None),
         Err(_) => ValkeyBehavior::Refuses,
     }
 }
 
 /// Runs a write. If `must_compare` is set, returns whether Redis would produce the same documents. Otherwise, returns
-/// [`Agreement::None`].
+/// [`RedisCompatibility::None`].
 pub(crate) fn write(
     cx: &mut Cx<'_>,
     argv: Argv<'_>,
     request: &Request<'_>,
     must_compare: bool,
-) -> Result<Agreement, ReplyError> {
+) -> Result<RedisCompatibility, ReplyError> {
     let mut budget = budget::MultiKeyBudget::new(cx);
     let changes_before = cx.keys.changes();
     let mut changes = plan_all(cx, request, &mut budget)?;
-    let agreement = if must_compare { agreement(cx, request, &changes) } else { Agreement::None };
-    let logs_effects = cx.keys.is_logged() && agreement != Agreement::Full;
+    let agreement = if must_compare { agreement(cx, request, &changes) } else { RedisCompatibility::None };
+    let logs_effects = cx.keys.is_logged() && agreement != RedisCompatibility::Full;
     match request {
         Request::One((key, write)) => {
             write_one(cx, (key, &write.operation), changes.remove(0), &mut budget.budget, logs_effects)?;
@@ -180,7 +180,7 @@ pub(crate) fn write(
 
 /// What a write has done to its key, for the log.
 enum AppliedWrite {
-    Effects(Vec<Effect>),
+    Effects(Vec<ReplicatedCommand>),
     /// The whole document must be logged.
     Document,
 }
@@ -198,7 +198,7 @@ impl AppliedWrite {
 
     fn log(&self, cx: &mut Cx<'_>, key: &[u8]) {
         let AppliedWrite::Effects(effects) = self else { return rules::log_document(cx, Rules::Valkey, key) };
-        for Effect { name, arguments } in effects {
+        for ReplicatedCommand { name, arguments } in effects {
             let name = PORTABLE.on(name.as_bytes());
             cx.keys.rewrite(&Vec::from_iter(
                 [&name[..], key].into_iter().chain(arguments.iter().map(Vec::as_slice)),
@@ -353,7 +353,7 @@ fn write_several(
 }
 
 /// Writes the reply. A legacy path gets a single result: the last one for numbers and strings, and otherwise the first.
-fn reply(reply: &mut Reply<'_>, operation: &Operation<'_>, plan: &Plan) {
+fn reply(reply: &mut Reply<'_>, operation: &Operation<'_>, plan: &WritePlan) {
     let number = |result: &Option<Value>| {
         result
             .as_ref()
