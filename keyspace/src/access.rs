@@ -25,15 +25,15 @@ const LFU_INITIAL: u8 = 5;
 
 /// `lfu-log-factor` and `lfu-decay-time`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct LfuKnobs {
+pub struct LfuConfig {
     pub log_factor: u32,
     /// In minutes. 0 disables decay.
     pub decay_time_min: u32,
 }
 
-impl Default for LfuKnobs {
-    fn default() -> LfuKnobs {
-        LfuKnobs { log_factor: 10, decay_time_min: 1 }
+impl Default for LfuConfig {
+    fn default() -> LfuConfig {
+        LfuConfig { log_factor: 10, decay_time_min: 1 }
     }
 }
 
@@ -79,7 +79,7 @@ pub fn lfu_with(counter: u8, now_ms: i64) -> u32 {
 
 /// Returns the LFU counter, decayed for the time since the last access.
 #[inline]
-pub fn lfu_counter(access: u32, now_ms: i64, knobs: LfuKnobs) -> u8 {
+pub fn lfu_counter(access: u32, now_ms: i64, knobs: LfuConfig) -> u8 {
     let (counter, elapsed) = if access & IS_LFU != 0 {
         (access as u8, lfu_idle_minutes(access, now_ms))
     } else {
@@ -95,7 +95,7 @@ pub fn lfu_counter(access: u32, now_ms: i64, knobs: LfuKnobs) -> u8 {
 /// counter has decayed to the initial value: such a key has been used more often than a new key, so it should not be
 /// evicted sooner.
 #[inline]
-pub(crate) fn lfu_score(access: u32, now_ms: i64, knobs: LfuKnobs) -> u64 {
+pub(crate) fn lfu_score(access: u32, now_ms: i64, knobs: LfuConfig) -> u64 {
     let counter = lfu_counter(access, now_ms, knobs);
     let idle_minutes = if counter > LFU_INITIAL { lfu_idle_minutes(access, now_ms) } else { 0 };
     u64::from(u8::MAX - counter) << 32 | u64::from(idle_minutes)
@@ -103,7 +103,7 @@ pub(crate) fn lfu_score(access: u32, now_ms: i64, knobs: LfuKnobs) -> u64 {
 
 /// Returns the access bits after one more access, for an LFU policy.
 #[inline]
-pub fn lfu_touch(access: u32, now_ms: i64, knobs: LfuKnobs, rng: &mut fastrand::Rng) -> u32 {
+pub fn lfu_touch(access: u32, now_ms: i64, knobs: LfuConfig, rng: &mut fastrand::Rng) -> u32 {
     let counter = lfu_counter(access, now_ms, knobs);
     let above = counter.saturating_sub(LFU_INITIAL) as f64;
     let is_raised = counter < u8::MAX && rng.f64() < 1.0 / (above * knobs.log_factor as f64 + 1.0);
@@ -145,13 +145,13 @@ mod tests {
     fn a_key_that_was_used_a_moment_later_is_not_the_oldest() {
         for later_ms in [NOW_MS + 1_000, NOW_MS + 90 * MINUTE_MS] {
             assert_eq!(lru_idle_ms(lru(later_ms), NOW_MS), 0);
-            assert_eq!(lfu_counter(lfu_with(77, later_ms), NOW_MS, LfuKnobs::default()), 77);
+            assert_eq!(lfu_counter(lfu_with(77, later_ms), NOW_MS, LfuConfig::default()), 77);
         }
     }
 
     #[test]
     fn each_form_can_be_read_as_the_other() {
-        let knobs = LfuKnobs::default();
+        let knobs = LfuConfig::default();
         // The access is 20 seconds after the beginning of a minute.
         for (later_s, counter, idle_s) in [(0, 5, 0), (45, 5, 5), (130, 3, 90), (86_400, 0, 86_360)] {
             let now_ms = NOW_MS + later_s * 1_000;
@@ -164,14 +164,14 @@ mod tests {
 
     #[test]
     fn counters_decrease_every_minute() {
-        let knobs = LfuKnobs::default();
+        let knobs = LfuConfig::default();
         let access = lfu_with(20, NOW_MS);
         for (minutes, counter) in [(0, 20), (1, 19), (19, 1), (20, 0), (500, 0)] {
             assert_eq!(lfu_counter(access, NOW_MS + minutes * MINUTE_MS, knobs), counter);
         }
-        let slow = LfuKnobs { decay_time_min: 10, ..knobs };
+        let slow = LfuConfig { decay_time_min: 10, ..knobs };
         assert_eq!(lfu_counter(access, NOW_MS + 25 * MINUTE_MS, slow), 18);
-        let never = LfuKnobs { decay_time_min: 0, ..knobs };
+        let never = LfuConfig { decay_time_min: 0, ..knobs };
         assert_eq!(lfu_counter(access, NOW_MS + 500 * MINUTE_MS, never), 20);
     }
 
@@ -182,12 +182,12 @@ mod tests {
         let table = [(0, 100, 104), (1, 1_000, 49), (10, 1_000, 18), (10, 100_000, 142), (100, 100_000, 49)];
         let mut rng = fastrand::Rng::with_seed(9);
         for (log_factor, hits, expected) in table {
-            let knobs = LfuKnobs { log_factor, decay_time_min: 1 };
+            let knobs = LfuConfig { log_factor, decay_time_min: 1 };
             let access =
                 (0..hits).fold(lfu_new(NOW_MS), |access, _| lfu_touch(access, NOW_MS, knobs, &mut rng));
             let counter = lfu_counter(access, NOW_MS, knobs) as i32;
             assert!((counter - expected).abs() <= 3 + expected / 6, "{log_factor} {hits}: {counter}");
         }
-        assert_eq!(lfu_touch(lfu_with(255, NOW_MS), NOW_MS, LfuKnobs::default(), &mut rng) as u8, 255);
+        assert_eq!(lfu_touch(lfu_with(255, NOW_MS), NOW_MS, LfuConfig::default(), &mut rng) as u8, 255);
     }
 }

@@ -16,7 +16,7 @@ const GROUP: usize = 128;
 
 /// The number of keys per partition. A count is exact while the partition is locked. Otherwise, it may be slightly
 /// outdated. Methods identify a partition by its first slot.
-pub struct Census {
+pub struct KeyCounts {
     partitions: Partitions,
     /// Allocated with the first key.
     counts: OnceLock<Box<Counts>>,
@@ -27,9 +27,9 @@ struct Counts {
     groups: Box<[AtomicU64]>,
 }
 
-impl Census {
-    pub(crate) fn new(partitions: Partitions) -> Census {
-        Census { partitions, counts: OnceLock::new() }
+impl KeyCounts {
+    pub(crate) fn new(partitions: Partitions) -> KeyCounts {
+        KeyCounts { partitions, counts: OnceLock::new() }
     }
 
     /// Returns the number of keys in the partition of a slot.
@@ -77,7 +77,7 @@ impl Census {
     }
 
     /// Locates the key with overall rank `before`. Returns its slot, and its rank within that slot.
-    pub(crate) fn place_of_key(&self, before: usize) -> Option<(Slot, usize)> {
+    pub(crate) fn locate_key(&self, before: usize) -> Option<(Slot, usize)> {
         let (Counts { each, groups }, mut left) = (&**self.counts.get()?, before as u64);
         let first = GROUP * locate(groups, |group| group.load(Relaxed), &mut left).unwrap_or(0);
         let at = locate(&each[first..], |count| count.load(Relaxed).into(), &mut left)?;
@@ -96,19 +96,19 @@ fn locate<T>(counts: &[T], count_of: impl Fn(&T) -> u64, left: &mut u64) -> Opti
 }
 
 /// The slots whose keys belong to another node: they are neither listed, counted, expired nor evicted.
-pub(crate) struct Hidden {
+pub(crate) struct HiddenSlots {
     is_any: AtomicBool,
     /// A bit for each slot.
     words: [AtomicU64; SLOT_COUNT / 64],
 }
 
-impl Default for Hidden {
-    fn default() -> Hidden {
-        Hidden { is_any: AtomicBool::new(false), words: [const { AtomicU64::new(0) }; SLOT_COUNT / 64] }
+impl Default for HiddenSlots {
+    fn default() -> HiddenSlots {
+        HiddenSlots { is_any: AtomicBool::new(false), words: [const { AtomicU64::new(0) }; SLOT_COUNT / 64] }
     }
 }
 
-impl Hidden {
+impl HiddenSlots {
     pub(crate) fn set(&self, slots: impl Iterator<Item = Slot>) {
         let mut words = [0_u64; SLOT_COUNT / 64];
         slots.for_each(|slot| words[slot.index() / 64] |= 1 << (slot.index() % 64));
@@ -133,26 +133,26 @@ impl Hidden {
     }
 }
 
-/// A view of [`Census`] that excludes hidden slots.
+/// A view of [`KeyCounts`] that excludes hidden slots.
 #[derive(Clone, Copy)]
-pub struct Visible<'a> {
-    pub(crate) census: &'a Census,
-    pub(crate) hidden: &'a Hidden,
+pub struct VisibleKeyCounts<'a> {
+    pub(crate) key_counts: &'a KeyCounts,
+    pub(crate) hidden: &'a HiddenSlots,
 }
 
-impl Visible<'_> {
+impl VisibleKeyCounts<'_> {
     #[inline]
     pub fn total(self) -> usize {
         if self.hidden.is_any() {
-            (0..self.census.groups().len()).map(|group| self.in_group(group)).sum()
+            (0..self.key_counts.groups().len()).map(|group| self.in_group(group)).sum()
         } else {
-            self.census.total()
+            self.key_counts.total()
         }
     }
 
     pub fn next(self, mut from: usize) -> Option<Slot> {
         loop {
-            match self.census.next(from)? {
+            match self.key_counts.next(from)? {
                 slot if self.hidden.contains(slot) => from = slot.index() + 1,
                 slot => return Some(slot),
             }
@@ -162,33 +162,33 @@ impl Visible<'_> {
     /// Returns a random partition, weighted by the number of keys.
     pub fn pick(self, rng: &mut fastrand::Rng) -> Option<Slot> {
         let total = Some(self.total()).filter(|total| *total > 0)?;
-        self.place_of_key(rng.usize(..total)).map(|(slot, _)| slot)
+        self.locate_key(rng.usize(..total)).map(|(slot, _)| slot)
     }
 
     /// Requires: the slot is not hidden.
     pub(crate) fn count(self, slot: Slot) -> usize {
-        self.census.count(slot)
+        self.key_counts.count(slot)
     }
 
     /// Locates the visible key with rank `before`. Falls back to any non-empty partition if keys were removed
     /// concurrently.
-    pub(crate) fn place_of_key(self, before: usize) -> Option<(Slot, usize)> {
+    pub(crate) fn locate_key(self, before: usize) -> Option<(Slot, usize)> {
         let place =
-            if self.hidden.is_any() { self.find_key(before) } else { self.census.place_of_key(before) };
+            if self.hidden.is_any() { self.find_key(before) } else { self.key_counts.locate_key(before) };
         place.or_else(|| self.next(0).zip(Some(0)))
     }
 
     #[cold]
     fn find_key(self, mut before: usize) -> Option<(Slot, usize)> {
         let mut is_here = |count: usize| before.checked_sub(count).map(|left| before = left).is_none();
-        let group = (0..self.census.groups().len()).find(|group| is_here(self.in_group(*group)));
+        let group = (0..self.key_counts.groups().len()).find(|group| is_here(self.in_group(*group)));
         let index = group.and_then(|group| Some(group * GROUP + self.counts_of(group).position(is_here)?));
         Some((Slot::new(index? as u16)?, before))
     }
 
     /// Returns the count of each slot of a group, which is 0 for a hidden one.
     fn counts_of(self, group: usize) -> impl Iterator<Item = usize> {
-        let each = self.census.counts.get().and_then(|counts| counts.each.chunks(GROUP).nth(group));
+        let each = self.key_counts.counts.get().and_then(|counts| counts.each.chunks(GROUP).nth(group));
         let mut visible = !self.hidden.of_group(group);
         each.unwrap_or_default().iter().map(move |count| {
             let factor = visible as usize & 1;
@@ -199,7 +199,7 @@ impl Visible<'_> {
 
     #[inline]
     fn in_group(self, group: usize) -> usize {
-        match (self.census.groups()[group].load(Relaxed) as usize, self.hidden.of_group(group)) {
+        match (self.key_counts.groups()[group].load(Relaxed) as usize, self.hidden.of_group(group)) {
             (0, _) | (_, u128::MAX) => 0,
             (total, 0) => total,
             _ => self.counts_of(group).sum(),
@@ -208,15 +208,15 @@ impl Visible<'_> {
 }
 
 /// The earliest hash field expiry in each partition. A time is exact while the partition is locked.
-pub(crate) struct FirstExpiries {
+pub(crate) struct EarliestFieldExpiries {
     partitions: Partitions,
     /// Allocated when the first field gets an expiry. `i64::MAX` means that no field expires.
     times_ms: OnceLock<Box<[AtomicI64]>>,
 }
 
-impl FirstExpiries {
-    pub(crate) fn new(partitions: Partitions) -> FirstExpiries {
-        FirstExpiries { partitions, times_ms: OnceLock::new() }
+impl EarliestFieldExpiries {
+    pub(crate) fn new(partitions: Partitions) -> EarliestFieldExpiries {
+        EarliestFieldExpiries { partitions, times_ms: OnceLock::new() }
     }
 
     /// Requires: the slot is locked.
@@ -243,39 +243,39 @@ impl FirstExpiries {
 mod tests {
     use super::*;
 
-    fn census(counts: &[(u16, u32)]) -> Census {
-        let census = Census::new(Partitions::PER_SLOT);
+    fn key_counts(counts: &[(u16, u32)]) -> KeyCounts {
+        let key_counts = KeyCounts::new(Partitions::PER_SLOT);
         for &(slot, count) in counts {
-            census.set(Slot::new(slot).unwrap(), count);
+            key_counts.set(Slot::new(slot).unwrap(), count);
         }
-        census
+        key_counts
     }
 
     #[test]
     fn sums_match_the_slots() {
-        let census = census(&[(0, 5), (127, 1), (128, 2), (16_383, 9), (127, 0)]);
-        assert_eq!((census.total(), census.count(Slot::new(0).unwrap())), (16, 5));
-        assert_eq!(Vec::from_iter(census.slots().map(Slot::get)), [0, 128, 16_383]);
+        let key_counts = key_counts(&[(0, 5), (127, 1), (128, 2), (16_383, 9), (127, 0)]);
+        assert_eq!((key_counts.total(), key_counts.count(Slot::new(0).unwrap())), (16, 5));
+        assert_eq!(Vec::from_iter(key_counts.slots().map(Slot::get)), [0, 128, 16_383]);
     }
 
     #[test]
     fn hidden_slots_are_neither_counted_nor_found() {
-        let (census, hidden) = (census(&[(3, 2), (4, 5), (130, 7), (16_000, 1)]), Hidden::default());
+        let (key_counts, hidden) = (key_counts(&[(3, 2), (4, 5), (130, 7), (16_000, 1)]), HiddenSlots::default());
         hidden.set([4].into_iter().chain(128..256).filter_map(Slot::new));
-        let visible = Visible { census: &census, hidden: &hidden };
+        let visible = VisibleKeyCounts { key_counts: &key_counts, hidden: &hidden };
         assert_eq!((visible.total(), visible.next(4).map(Slot::get)), (3, Some(16_000)));
-        assert_eq!([0, 1, 2].map(|before| visible.place_of_key(before).unwrap().0.get()), [3, 3, 16_000]);
+        assert_eq!([0, 1, 2].map(|before| visible.locate_key(before).unwrap().0.get()), [3, 3, 16_000]);
     }
 
     #[test]
     fn slots_are_picked_in_proportion_to_their_keys() {
         let mut rng = fastrand::Rng::with_seed(3);
-        let hidden = &Hidden::default();
-        assert_eq!(Visible { census: &census(&[]), hidden }.pick(&mut rng), None);
-        let census = Visible { census: &census(&[(3, 100), (130, 300), (16_000, 600)]), hidden };
+        let hidden = &HiddenSlots::default();
+        assert_eq!(VisibleKeyCounts { key_counts: &key_counts(&[]), hidden }.pick(&mut rng), None);
+        let key_counts = VisibleKeyCounts { key_counts: &key_counts(&[(3, 100), (130, 300), (16_000, 600)]), hidden };
         let mut drawn = [0; 3];
         for _ in 0..10_000 {
-            let slot = census.pick(&mut rng).unwrap().get();
+            let slot = key_counts.pick(&mut rng).unwrap().get();
             drawn[[3, 130, 16_000].iter().position(|&known| known == slot).unwrap()] += 1;
         }
         for (times, expected) in drawn.into_iter().zip([1_000, 3_000, 6_000]) {

@@ -19,7 +19,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use protocol::{Module, Slot};
 
-use crate::census::{Census, FirstExpiries, Hidden, Visible};
+use crate::key_counts::{KeyCounts, EarliestFieldExpiries, HiddenSlots, VisibleKeyCounts};
 use crate::compressor::Compression;
 use crate::db::cells::Cells;
 use crate::db::slot::SlotData;
@@ -39,7 +39,7 @@ pub struct Keyspace {
     dbs: Box<[Db]>,
     partitions: Partitions,
     pub(crate) snapshots: Arc<Snapshots>,
-    hidden: Arc<Hidden>,
+    hidden: Arc<HiddenSlots>,
     compression: Compression,
 }
 
@@ -48,18 +48,18 @@ pub struct Db {
     index: usize,
     partitions: Partitions,
     cells: Cells,
-    censuses: OnceLock<Box<Censuses>>,
-    hidden: Arc<Hidden>,
+    db_counts: OnceLock<Box<DbCounts>>,
+    hidden: Arc<HiddenSlots>,
     snapshots: Arc<Snapshots>,
 }
 
-struct Censuses {
-    keys: Census,
-    expires: Census,
-    timed: Census,
-    first_field_expiries: FirstExpiries,
+struct DbCounts {
+    keys: KeyCounts,
+    expires: KeyCounts,
+    timed: KeyCounts,
+    first_field_expiries: EarliestFieldExpiries,
     /// 1 for each slot with extended streams.
-    streams: Census,
+    streams: KeyCounts,
 }
 
 impl Keyspace {
@@ -67,7 +67,7 @@ impl Keyspace {
     ///
     /// Requires: the caller holds no slot lock.
     pub fn first_timed_hash(&self) -> Option<Box<[u8]>> {
-        self.first_key(Db::timed_census, |slot| slot.first_timed().map(|entry| entry.key().into()))
+        self.first_key(Db::timed_key_counts, |slot| slot.first_timed().map(|entry| entry.key().into()))
     }
 
     /// Returns the key of an [extended stream](crate::types::stream::StreamValue::is_extended), if there is one. It can
@@ -75,23 +75,23 @@ impl Keyspace {
     ///
     /// Requires: the caller holds no slot lock.
     pub fn first_extended_stream(&self) -> Option<Box<[u8]>> {
-        self.first_key(Db::streams_census, |slot| slot.first_extended_stream().map(Box::from))
+        self.first_key(Db::extended_stream_counts, |slot| slot.first_extended_stream().map(Box::from))
     }
 
     /// Returns a key whose type belongs to `module`, if there is one.
     ///
     /// Requires: the caller holds no slot lock.
     pub fn first_of_module(&self, module: Module) -> Option<Box<[u8]>> {
-        self.first_key(Db::keys_census, |slot| slot.first_of_module(module))
+        self.first_key(Db::key_counts, |slot| slot.first_of_module(module))
     }
 
-    /// Calls `find` on each slot with a nonzero count in `census`, and returns the first key found.
+    /// Calls `find` on each slot with a nonzero count in `key_counts`, and returns the first key found.
     fn first_key(
         &self,
-        census: impl Fn(&Db) -> Option<&Census>,
+        key_counts: impl Fn(&Db) -> Option<&KeyCounts>,
         find: impl Fn(&mut SlotData) -> Option<Box<[u8]>>,
     ) -> Option<Box<[u8]>> {
-        self.dbs().iter().find_map(|db| census(db)?.slots().find_map(|slot| find(&mut db.lock(slot))))
+        self.dbs().iter().find_map(|db| key_counts(db)?.slots().find_map(|slot| find(&mut db.lock(slot))))
     }
 
     /// Returns a keyspace with a partition for each slot.
@@ -102,12 +102,12 @@ impl Keyspace {
     /// Creates an empty keyspace. Only database 0 allocates its partitions up front. This saves an indirection per
     /// command, and keeps the first keys from filling a tight `maxmemory` with overhead that eviction cannot free.
     pub fn with_partitions(databases: usize, partitions: Partitions) -> Keyspace {
-        let (snapshots, hidden) = (Arc::new(Snapshots::default()), Arc::new(Hidden::default()));
+        let (snapshots, hidden) = (Arc::new(Snapshots::default()), Arc::new(HiddenSlots::default()));
         let db = |index| Db {
             index,
             partitions,
             cells: if index == 0 { Cells::allocated(partitions.count()) } else { Cells::default() },
-            censuses: OnceLock::new(),
+            db_counts: OnceLock::new(),
             hidden: hidden.clone(),
             snapshots: snapshots.clone(),
         };
@@ -220,12 +220,12 @@ impl Keyspace {
 }
 
 fn used_slots<'k>(dbs: impl IntoIterator<Item = &'k Db>) -> impl Iterator<Item = Slot> {
-    let censuses = dbs.into_iter().filter_map(Db::keys_census);
-    let mut ahead: Vec<_> = censuses.map(|census| (census, census.next(0))).collect();
+    let db_counts = dbs.into_iter().filter_map(Db::key_counts);
+    let mut ahead: Vec<_> = db_counts.map(|key_counts| (key_counts, key_counts.next(0))).collect();
     std::iter::from_fn(move || {
         let slot = ahead.iter().filter_map(|&(_, next)| next).min()?;
-        for (census, next) in ahead.iter_mut().filter(|(_, next)| *next == Some(slot)) {
-            *next = census.next(slot.index() + 1);
+        for (key_counts, next) in ahead.iter_mut().filter(|(_, next)| *next == Some(slot)) {
+            *next = key_counts.next(slot.index() + 1);
         }
         Some(slot)
     })
@@ -239,7 +239,7 @@ impl Db {
     }
 
     pub fn len(&self) -> usize {
-        self.keys_census().map_or(0, Census::total)
+        self.key_counts().map_or(0, KeyCounts::total)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -248,44 +248,44 @@ impl Db {
 
     /// Returns the number of visible keys that have an expiry.
     pub fn expires(&self) -> usize {
-        self.visible_expires().map_or(0, Visible::total)
+        self.visible_expires().map_or(0, VisibleKeyCounts::total)
     }
 
     /// Returns the number of keys in the partition of a slot. Does not lock it.
     #[inline]
     pub fn key_count(&self, slot: Slot) -> usize {
-        self.keys_census().map_or(0, |census| census.count(slot))
+        self.key_counts().map_or(0, |key_counts| key_counts.count(slot))
     }
 
-    fn censuses(&self) -> &Censuses {
-        self.censuses.get_or_init(|| {
-            let [keys, expires, timed, streams] = [self.partitions; 4].map(Census::new);
-            let first_field_expiries = FirstExpiries::new(self.partitions);
-            Box::new(Censuses { keys, expires, timed, first_field_expiries, streams })
+    fn db_counts(&self) -> &DbCounts {
+        self.db_counts.get_or_init(|| {
+            let [keys, expires, timed, streams] = [self.partitions; 4].map(KeyCounts::new);
+            let first_field_expiries = EarliestFieldExpiries::new(self.partitions);
+            Box::new(DbCounts { keys, expires, timed, first_field_expiries, streams })
         })
     }
 
     /// Returns the counts of keys; `None` if the database never had any.
     #[inline]
-    pub fn keys_census(&self) -> Option<&Census> {
-        self.censuses.get().map(|censuses| &censuses.keys)
+    pub fn key_counts(&self) -> Option<&KeyCounts> {
+        self.db_counts.get().map(|db_counts| &db_counts.keys)
     }
 
     /// Returns the counts of keys with an expiry; `None` if the database never had any keys.
-    pub fn expires_census(&self) -> Option<&Census> {
-        self.censuses.get().map(|censuses| &censuses.expires)
+    pub fn expiring_key_counts(&self) -> Option<&KeyCounts> {
+        self.db_counts.get().map(|db_counts| &db_counts.expires)
     }
 
-    /// Like [`Db::keys_census`], without the [hidden](Keyspace::hide) slots.
+    /// Like [`Db::key_counts`], without the [hidden](Keyspace::hide) slots.
     #[inline]
-    pub fn visible_keys(&self) -> Option<Visible<'_>> {
-        self.keys_census().map(|census| Visible { census, hidden: &self.hidden })
+    pub fn visible_keys(&self) -> Option<VisibleKeyCounts<'_>> {
+        self.key_counts().map(|key_counts| VisibleKeyCounts { key_counts, hidden: &self.hidden })
     }
 
-    /// Like [`Db::expires_census`], without the [hidden](Keyspace::hide) slots.
+    /// Like [`Db::expiring_key_counts`], without the [hidden](Keyspace::hide) slots.
     #[inline]
-    pub fn visible_expires(&self) -> Option<Visible<'_>> {
-        self.expires_census().map(|census| Visible { census, hidden: &self.hidden })
+    pub fn visible_expires(&self) -> Option<VisibleKeyCounts<'_>> {
+        self.expiring_key_counts().map(|key_counts| VisibleKeyCounts { key_counts, hidden: &self.hidden })
     }
 
     /// Returns whether a slot may have keys, or clients that watch or track its keys.
@@ -299,35 +299,35 @@ impl Db {
 
     /// Returns the number of keys that clients can see.
     pub fn visible_len(&self) -> usize {
-        self.visible_keys().map_or(0, Visible::total)
+        self.visible_keys().map_or(0, VisibleKeyCounts::total)
     }
 
     /// Returns the number of hashes with expiring fields.
     pub fn timed(&self) -> usize {
-        self.timed_census().map_or(0, Census::total)
+        self.timed_key_counts().map_or(0, KeyCounts::total)
     }
 
     /// Returns the counts of hashes with expiring fields; `None` if the database never had any keys.
-    pub fn timed_census(&self) -> Option<&Census> {
-        self.censuses.get().map(|censuses| &censuses.timed)
+    pub fn timed_key_counts(&self) -> Option<&KeyCounts> {
+        self.db_counts.get().map(|db_counts| &db_counts.timed)
     }
 
     /// Returns the slots with expired fields, each with its earliest expiry. Does not lock them.
     pub(crate) fn slots_with_overdue_fields(&self, now_ms: i64) -> impl Iterator<Item = (i64, Slot)> {
-        let censuses = self.censuses.get().filter(|censuses| censuses.timed.total() > 0);
+        let db_counts = self.db_counts.get().filter(|db_counts| db_counts.timed.total() > 0);
         let overdue =
-            censuses.into_iter().flat_map(move |censuses| censuses.first_field_expiries.before(now_ms));
+            db_counts.into_iter().flat_map(move |db_counts| db_counts.first_field_expiries.before(now_ms));
         overdue.filter(|(_, slot)| !self.hidden.contains(*slot))
     }
 
     /// Whether there may be an [extended stream](crate::types::stream::StreamValue::is_extended).
     pub fn has_extended_streams(&self) -> bool {
-        self.streams_census().is_some_and(|census| census.total() > 0)
+        self.extended_stream_counts().is_some_and(|key_counts| key_counts.total() > 0)
     }
 
     /// Returns the slots with extended streams; `None` if the database never had any keys.
-    pub fn streams_census(&self) -> Option<&Census> {
-        self.censuses.get().map(|censuses| &censuses.streams)
+    pub fn extended_stream_counts(&self) -> Option<&KeyCounts> {
+        self.db_counts.get().map(|db_counts| &db_counts.streams)
     }
 
     /// Locks a slot for reading. Before a change, the caller must call [`SlotGuard::ensure_saved`].
@@ -521,10 +521,10 @@ impl Db {
     /// Calls `visit` with a random key, for RANDOMKEY. Returns `None` if there is none.
     pub fn random<R>(&self, rng: &mut fastrand::Rng, visit: impl FnOnce(Slot, &Entry) -> R) -> Option<R> {
         const TRIES: usize = 16;
-        let census = self.visible_keys()?;
+        let key_counts = self.visible_keys()?;
         // Another thread may empty the slot meanwhile, so there are several attempts.
         for _ in 0..TRIES {
-            let slot = census.pick(rng)?;
+            let slot = key_counts.pick(rng)?;
             let guard = self.lock(slot);
             if let Some(entry) = guard.random(rng) {
                 return Some(visit(slot, entry));
@@ -574,7 +574,7 @@ impl SlotGuard<'_> {
 impl SlotGuard<'_> {
     /// Updates the counts while the slot is still locked.
     #[inline]
-    pub fn update_census(&mut self) {
+    pub fn publish_counts(&mut self) {
         let now = (self.data.len() as u32, self.data.expires() as u32);
         if now != (self.keys, self.expires) {
             self.set_counts(now);
@@ -586,18 +586,18 @@ impl SlotGuard<'_> {
 
     /// Unlocks the slot fairly: a waiting thread gets the lock before this thread can take it again.
     pub(crate) fn unlock_fairly(mut self) {
-        self.update_census();
+        self.publish_counts();
         MutexGuard::bump(&mut self.data);
         (self.keys, self.expires) = (self.data.len() as u32, self.data.expires() as u32);
     }
 
     fn set_counts(&mut self, (keys, expires): (u32, u32)) {
-        let censuses = self.db.censuses();
+        let db_counts = self.db.db_counts();
         if keys != self.keys {
-            censuses.keys.set(self.slot, keys);
+            db_counts.keys.set(self.slot, keys);
         }
         if expires != self.expires {
-            censuses.expires.set(self.slot, expires);
+            db_counts.expires.set(self.slot, expires);
         }
         (self.keys, self.expires) = (keys, expires);
     }
@@ -605,17 +605,17 @@ impl SlotGuard<'_> {
     /// Publishes the slot's counts of hashes with expiring fields and of extended streams, for the expire cycles.
     #[inline(never)]
     fn publish_indexes(&mut self) {
-        let censuses = self.db.censuses();
+        let db_counts = self.db.db_counts();
         let (timed, streams) = (self.data.timed(), usize::from(self.data.has_extended_streams()));
-        let was_timed = censuses.timed.count(self.slot);
+        let was_timed = db_counts.timed.count(self.slot);
         if timed > 0 || was_timed > 0 {
-            censuses.first_field_expiries.set(self.slot, self.data.first_field_expiry_ms());
+            db_counts.first_field_expiries.set(self.slot, self.data.first_field_expiry_ms());
         }
         if timed != was_timed {
-            censuses.timed.set(self.slot, timed as u32);
+            db_counts.timed.set(self.slot, timed as u32);
         }
-        if streams != censuses.streams.count(self.slot) {
-            censuses.streams.set(self.slot, streams as u32);
+        if streams != db_counts.streams.count(self.slot) {
+            db_counts.streams.set(self.slot, streams as u32);
         }
         self.has_indexed_keys = timed + streams > 0;
     }
@@ -640,7 +640,7 @@ impl DerefMut for SlotGuard<'_> {
 impl Drop for SlotGuard<'_> {
     #[inline]
     fn drop(&mut self) {
-        self.update_census();
+        self.publish_counts();
     }
 }
 

@@ -32,7 +32,7 @@ fn check(db: &Db) {
         assert_eq!(guard.iter().count(), guard.len());
         assert_eq!(guard.iter().filter(|entry| entry.expire_at_ms().is_some()).count(), guard.expires());
         assert_eq!(db.key_count(slot), guard.len());
-        assert_eq!(db.expires_census().map_or(0, |census| census.count(slot)), guard.expires());
+        assert_eq!(db.expiring_key_counts().map_or(0, |key_counts| key_counts.count(slot)), guard.expires());
         (keys, expires) = (keys + guard.len(), expires + guard.expires());
     }
     assert_eq!((db.len(), db.expires()), (keys, expires));
@@ -58,7 +58,7 @@ fn databases_are_separate_and_swap() {
     );
     check(zero);
     check(one);
-    assert!(keyspace.db(2).unwrap().keys_census().is_none(), "allocated without keys");
+    assert!(keyspace.db(2).unwrap().key_counts().is_none(), "allocated without keys");
 }
 
 #[test]
@@ -179,7 +179,7 @@ fn apply(db: &Db, model: &mut Model, step: Step) {
         Step::Upsert(n, value, at_ms) => {
             let (key, mut guard) = (key(n), lock(&key(n)));
             let is_new =
-                matches!(guard.upsert(&key, NewValue::Plain(&value), at_ms).1, slot::Replaced::Nothing);
+                matches!(guard.upsert(&key, NewValue::Plain(&value), at_ms).1, slot::OldValue::Nothing);
             assert_eq!(is_new, model.insert(key, (value, at_ms)).is_none());
         }
         Step::GetOrInsert(n) => {

@@ -111,13 +111,13 @@ fn run(
     is_sparse: IsSparse,
     budget: usize,
     mut between_steps: impl FnMut(),
-) -> Vec<Tally> {
-    let (mut pass, mut steps) = (Pass::default(), Vec::new());
+) -> Vec<DefragCounts> {
+    let (mut pass, mut steps) = (DefragPass::default(), Vec::new());
     loop {
-        let mut tally = Tally::default();
+        let mut tally = DefragCounts::default();
         let progress = pass.step(keyspace, is_sparse, budget, &mut tally);
         steps.push(tally);
-        if progress == Progress::Complete {
+        if progress == PassStatus::Complete {
             return steps;
         }
         between_steps();

@@ -13,7 +13,7 @@
 //! **Invariant:** a dictionary exists exactly as long as a [`Dictionary`] or a stored string refers to it.
 
 use crate::blocks::allocated;
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use arc_swap::ArcSwapOption;
 use crossbeam_utils::CachePadded;
 use std::fmt;
@@ -31,9 +31,9 @@ pub(crate) const DICTIONARY_BYTES: usize = 48 * 1024;
 /// The number of the empty dictionary, which always exists.
 const EMPTY: u8 = 0;
 
-static PLACES: [Place; 64] = [const { Place::new() }; 64];
+static DICTIONARY_SLOTS: [DictionarySlot; 64] = [const { DictionarySlot::new() }; 64];
 
-struct Place {
+struct DictionarySlot {
     content: ArcSwapOption<Vec<u8>>,
     /// Updated by writers, so kept on a separate cache line from `content`, which readers need.
     counts: CachePadded<Counts>,
@@ -49,15 +49,15 @@ struct Counts {
 
 const HANDLE: u64 = 1 << 63;
 
-impl Place {
-    const fn new() -> Place {
+impl DictionarySlot {
+    const fn new() -> DictionarySlot {
         let counts = Counts {
             users: AtomicU64::new(0),
             plain_bytes: AtomicU64::new(0),
             stored_bytes: AtomicU64::new(0),
             saved_bytes: AtomicU64::new(0),
         };
-        Place { content: ArcSwapOption::const_empty(), counts: CachePadded::new(counts) }
+        DictionarySlot { content: ArcSwapOption::const_empty(), counts: CachePadded::new(counts) }
     }
 
     fn leave(&self, users: u64) {
@@ -101,11 +101,11 @@ impl Dictionary {
         if content.is_empty() {
             return Some(Dictionary::default());
         }
-        let takes = |place: &Place| {
+        let takes = |place: &DictionarySlot| {
             place.content.compare_and_swap(&None::<Arc<Vec<u8>>>, Some(content.clone())).is_none()
         };
-        let number = 1 + PLACES[1..].iter().position(takes)?;
-        PLACES[number].counts.users.fetch_add(HANDLE, Relaxed);
+        let number = 1 + DICTIONARY_SLOTS[1..].iter().position(takes)?;
+        DICTIONARY_SLOTS[number].counts.users.fetch_add(HANDLE, Relaxed);
         Some(Dictionary { number: number as u8, content })
     }
 
@@ -133,14 +133,14 @@ impl Dictionary {
 
     /// Returns whether this is a non-empty dictionary that no stored string uses.
     pub(crate) fn is_unused(&self) -> bool {
-        self.number != EMPTY && PLACES[usize::from(self.number)].counts.users.load(Relaxed) == HANDLE
+        self.number != EMPTY && DICTIONARY_SLOTS[usize::from(self.number)].counts.users.load(Relaxed) == HANDLE
     }
 }
 
 impl Drop for Dictionary {
     fn drop(&mut self) {
         if self.number != EMPTY {
-            PLACES[usize::from(self.number)].leave(HANDLE);
+            DICTIONARY_SLOTS[usize::from(self.number)].leave(HANDLE);
         }
     }
 }
@@ -155,8 +155,8 @@ impl Compressed<'_> {
         usize::from(u16::from_le_bytes([self.0[1], self.0[2]])) + 1
     }
 
-    fn place(self) -> &'static Place {
-        &PLACES[usize::from(self.0[0])]
+    fn place(self) -> &'static DictionarySlot {
+        &DICTIONARY_SLOTS[usize::from(self.0[0])]
     }
 
     /// Appends the plain bytes to `out`.
@@ -220,8 +220,8 @@ impl CompressedString {
         Compressed(&self.0)
     }
 
-    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
-        if mover.must_move(&self.0[0], self.0.len()) {
+    pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
+        if defragmenter.must_move(&self.0[0], self.0.len()) {
             self.0 = self.0.clone();
         }
     }
@@ -247,7 +247,7 @@ impl fmt::Debug for CompressedString {
 
 /// Totals over all compressed strings in the process.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub struct Totals {
+pub struct CompressionTotals {
     pub strings: u64,
     pub plain_bytes: u64,
     pub stored_bytes: u64,
@@ -256,9 +256,9 @@ pub struct Totals {
     pub dictionaries: u64,
 }
 
-impl Totals {
-    pub fn now() -> Totals {
-        PLACES.iter().fold(Totals::default(), |sum, Place { content, counts }| Totals {
+impl CompressionTotals {
+    pub fn now() -> CompressionTotals {
+        DICTIONARY_SLOTS.iter().fold(CompressionTotals::default(), |sum, DictionarySlot { content, counts }| CompressionTotals {
             strings: sum.strings + (counts.users.load(Relaxed) & !HANDLE),
             plain_bytes: sum.plain_bytes + counts.plain_bytes.load(Relaxed),
             stored_bytes: sum.stored_bytes + counts.stored_bytes.load(Relaxed),

@@ -23,13 +23,13 @@ use std::ops::Range;
 use protocol::number::parse_i64;
 
 use crate::dictionary::{Compressed, CompressedString, LENGTHS};
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use crate::object::{Object, Packing, SharedObject, Type, TypedValue};
 use crate::prefetch::{Address, CACHE_LINE, prefetch};
 use crate::table::Item;
 use crate::types::string::{PatchedString, StringRef, StringValue, extend_with_zeros};
 use crate::types::{allocated, grow_for, usable};
-use block::{Block, COMPRESSED, Stored, WORD_BYTES};
+use block::{Block, COMPRESSED, StoredValue, WORD_BYTES};
 
 /// The maximum length of a string that Redis encodes as `embstr`.
 pub const EMBSTR_MAX: usize = 44;
@@ -79,28 +79,28 @@ impl<'a> NewValue<'a> {
 
     /// Calls `write` with the value in the form in which a block stores it.
     #[inline]
-    fn store<R>(self, key_len: usize, expires: bool, write: impl FnOnce(Stored<'_, SharedObject>) -> R) -> R {
+    fn store<R>(self, key_len: usize, expires: bool, write: impl FnOnce(StoredValue<'_, SharedObject>) -> R) -> R {
         let string = |bytes: &'a [u8], tag| match bytes.len() {
             len @ 0..=INLINE_MAX if !is_smaller_as_object(len, key_len, expires) => {
-                Stored::String { bytes, tag }
+                StoredValue::String { bytes, tag }
             }
-            _ => Stored::Object(SharedObject::new(Object::string(bytes.to_vec()))),
+            _ => StoredValue::Object(SharedObject::new(Object::string(bytes.to_vec()))),
         };
         let stored = match self {
-            NewValue::Str(text) => parse_i64(text).map_or_else(|| string(text, 0), Stored::Int),
+            NewValue::Str(text) => parse_i64(text).map_or_else(|| string(text, 0), StoredValue::Int),
             NewValue::Plain(bytes) => string(bytes, 0),
             NewValue::Raw(bytes) => string(bytes, RAW),
-            NewValue::Int(n) => Stored::Int(n),
+            NewValue::Int(n) => StoredValue::Int(n),
             NewValue::Object(object) => {
                 if let Some((packing, bytes)) = object.pack()
                     && bytes.len() <= INLINE_MAX
                 {
                     let tag = packing as u8 | if object.is_empty() { EMPTY } else { 0 };
-                    return write(Stored::String { bytes: &bytes, tag });
+                    return write(StoredValue::String { bytes: &bytes, tag });
                 }
-                Stored::Object(SharedObject::new(object))
+                StoredValue::Object(SharedObject::new(object))
             }
-            NewValue::Shared(object) => Stored::Object(object),
+            NewValue::Shared(object) => StoredValue::Object(object),
             NewValue::Compressed(string) => store_compressed(string, key_len, expires),
         };
         write(stored)
@@ -108,13 +108,13 @@ impl<'a> NewValue<'a> {
 }
 
 #[inline(never)]
-fn store_compressed(string: Compressed<'_>, key_len: usize, expires: bool) -> Stored<'_, SharedObject> {
+fn store_compressed(string: Compressed<'_>, key_len: usize, expires: bool) -> StoredValue<'_, SharedObject> {
     if string.0.len() > INLINE_MAX || is_smaller_as_object(string.0.len(), key_len, expires) {
         let string = StringValue::Compressed(CompressedString::new(string));
-        return Stored::Object(SharedObject::new(Object::String(string)));
+        return StoredValue::Object(SharedObject::new(Object::String(string)));
     }
     string.retain(saved_inline_bytes(string, key_len, expires));
-    Stored::String { bytes: string.0, tag: COMPRESSED }
+    StoredValue::String { bytes: string.0, tag: COMPRESSED }
 }
 
 /// Returns the memory that compression saves for a string that is stored in its entry.
@@ -229,10 +229,10 @@ impl Entry {
     #[inline]
     pub fn value(&self) -> ValueRef<'_> {
         match self.0.parts().value {
-            Stored::Object(object) => ValueRef::of(object.as_ref().expect("not taken out")),
-            Stored::Int(n) => ValueRef::Int(n),
-            Stored::String { bytes, tag } if tag & PACKING == 0 => ValueRef::String(bytes.into()),
-            Stored::String { bytes, tag } => match Packing::of(tag & PACKING) {
+            StoredValue::Object(object) => ValueRef::of(object.as_ref().expect("not taken out")),
+            StoredValue::Int(n) => ValueRef::Int(n),
+            StoredValue::String { bytes, tag } if tag & PACKING == 0 => ValueRef::String(bytes.into()),
+            StoredValue::String { bytes, tag } => match Packing::of(tag & PACKING) {
                 Some(packing) => ValueRef::Object(Ref::copied(unpack(packing, bytes, 0))),
                 None => ValueRef::String(Compressed(bytes).into()),
             },
@@ -250,7 +250,7 @@ impl Entry {
     #[inline]
     pub fn is_compressed(&self) -> bool {
         match self.0.parts().value {
-            Stored::String { tag, .. } => tag == COMPRESSED,
+            StoredValue::String { tag, .. } => tag == COMPRESSED,
             _ => matches!(
                 self.object_arc().map(|object| &**object),
                 Some(Object::String(StringValue::Compressed(_)))
@@ -294,14 +294,14 @@ impl Entry {
     /// Returns the encoding and the bytes of a collection that is stored in the entry.
     #[inline]
     pub(crate) fn packed(&self) -> Option<(Packing, &[u8])> {
-        let Stored::String { bytes, tag } = self.0.parts().value else { return None };
+        let StoredValue::String { bytes, tag } = self.0.parts().value else { return None };
         Some((Packing::of(tag & PACKING)?, bytes))
     }
 
     /// Whether the value is a collection without elements.
     pub fn is_empty_collection(&self) -> bool {
         match self.0.parts().value {
-            Stored::String { tag, .. } => tag & PACKING != 0 && tag & EMPTY != 0,
+            StoredValue::String { tag, .. } => tag & PACKING != 0 && tag & EMPTY != 0,
             _ => {
                 self.object_arc().is_some_and(|object| object.type_of() != Type::String && object.is_empty())
             }
@@ -313,7 +313,7 @@ impl Entry {
     #[inline]
     pub fn object_arc(&self) -> Option<&SharedObject> {
         match self.0.parts().value {
-            Stored::Object(object) => object.as_ref(),
+            StoredValue::Object(object) => object.as_ref(),
             _ => None,
         }
     }
@@ -341,8 +341,8 @@ impl Entry {
     /// Returns `None` if the value is not a string.
     pub fn string_encoding(&self) -> Option<StringEncoding> {
         match self.0.parts().value {
-            Stored::Int(_) => Some(StringEncoding::Int),
-            Stored::String { bytes, tag: 0 } if bytes.len() <= EMBSTR_MAX => Some(StringEncoding::Embstr),
+            StoredValue::Int(_) => Some(StringEncoding::Int),
+            StoredValue::String { bytes, tag: 0 } if bytes.len() <= EMBSTR_MAX => Some(StringEncoding::Embstr),
             _ => (self.type_of() == Type::String).then_some(StringEncoding::Raw),
         }
     }
@@ -466,15 +466,15 @@ impl Entry {
     pub(crate) fn with(&self, key: &[u8], expire_at_ms: Option<i64>) -> Entry {
         let parts = self.0.parts();
         let value = match parts.value {
-            Stored::String { bytes, tag } => {
+            StoredValue::String { bytes, tag } => {
                 if tag == COMPRESSED {
                     let string = Compressed(bytes);
                     string.retain(saved_inline_bytes(string, key.len(), expire_at_ms.is_some()));
                 }
-                Stored::String { bytes, tag }
+                StoredValue::String { bytes, tag }
             }
-            Stored::Int(n) => Stored::Int(n),
-            Stored::Object(object) => Stored::Object(object.clone().expect("not taken out")),
+            StoredValue::Int(n) => StoredValue::Int(n),
+            StoredValue::Object(object) => StoredValue::Object(object.clone().expect("not taken out")),
         };
         Entry(Block::new(key, value, expire_at_ms, parts.access))
     }
@@ -508,17 +508,17 @@ impl Entry {
 /// Defragmentation.
 impl Entry {
     /// Moves the block of the entry.
-    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
+    pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         let key = self.key();
-        if key.first().is_some_and(|first| mover.must_move(first, self.0.size())) {
+        if key.first().is_some_and(|first| defragmenter.must_move(first, self.0.size())) {
             *self = self.copied(key);
         }
     }
 
     /// Moves the object, unless others refer to it.
-    pub(crate) fn defragment_object(&mut self, mover: &mut Mover) {
-        if let Some(object) = self.object_arc_mut().and_then(|object| mover.shared(object)) {
-            object.defragment(mover);
+    pub(crate) fn defragment_object(&mut self, defragmenter: &mut Defragmenter) {
+        if let Some(object) = self.object_arc_mut().and_then(|object| defragmenter.shared(object)) {
+            object.defragment(defragmenter);
         }
     }
 }

@@ -18,13 +18,13 @@ use std::str::FromStr;
 
 use protocol::slot::Slot;
 
-use crate::access::{LfuKnobs, lfu_score, lru_idle_ms};
+use crate::access::{LfuConfig, lfu_score, lru_idle_ms};
 use crate::db::{Keyspace, SlotGuard};
 use crate::entry::Entry;
 use crate::hash::hash;
 use crate::prefetch::Address;
 use crate::table::Item;
-use sweep::{Population, SPREAD_KEYS, STEP_KEYS, Sweep};
+use sweep::{Population, SPREAD_KEYS, STEP_KEYS, SampleCursor};
 
 /// `maxmemory-policy`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -74,7 +74,7 @@ impl Policy {
     }
 
     /// Whether the policy depends on the access bits.
-    pub const fn goes_by_access(self) -> bool {
+    pub const fn uses_access_bits(self) -> bool {
         matches!(self, Policy::VolatileLru | Policy::AllkeysLru) || self.is_lfu() || self.is_lrm()
     }
 
@@ -108,7 +108,7 @@ impl Policy {
     }
 
     /// Returns the score for a [stamp](Policy::stamp). The key with the highest score is evicted first.
-    fn score(self, stamp: u64, now_ms: i64, lfu: LfuKnobs) -> u64 {
+    fn score(self, stamp: u64, now_ms: i64, lfu: LfuConfig) -> u64 {
         match self {
             Policy::VolatileTtl => u64::MAX - stamp,
             Policy::VolatileLfu | Policy::AllkeysLfu => lfu_score(stamp as u32, now_ms, lfu),
@@ -133,20 +133,20 @@ impl FromStr for Policy {
 
 /// The settings for eviction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Knobs {
+pub struct EvictionConfig {
     pub policy: Policy,
     /// `maxmemory-samples`: the number of keys that are sampled for each evicted key.
     pub samples: usize,
-    pub lfu: LfuKnobs,
+    pub lfu: LfuConfig,
 }
 
-impl Default for Knobs {
-    fn default() -> Knobs {
-        Knobs { policy: Policy::default(), samples: 5, lfu: LfuKnobs::default() }
+impl Default for EvictionConfig {
+    fn default() -> EvictionConfig {
+        EvictionConfig { policy: Policy::default(), samples: 5, lfu: LfuConfig::default() }
     }
 }
 
-impl Knobs {
+impl EvictionConfig {
     /// Returns how many keys to sample per eviction. Adjacent keys often share a hash tag and thus an age, so they are
     /// less informative than random keys, and one extra sample compensates. LFU gets no extra sample: the more keys it
     /// compares, the more new keys it evicts before their second use.
@@ -173,10 +173,10 @@ pub enum NoVictim {
 /// Selects keys to evict, and remembers other good candidates.
 #[derive(Default)]
 pub struct Evictor {
-    knobs: Knobs,
+    knobs: EvictionConfig,
     /// At most [`POOL`] candidates, with the best one at the end. A key can be there twice.
     pool: Vec<Candidate>,
-    sources: BTreeMap<usize, Source>,
+    sources: BTreeMap<usize, DbSampler>,
     /// The time of the last victim, and of the scores in the pool.
     now_ms: i64,
     /// The number of keys evicted in the millisecond `now_ms`.
@@ -192,8 +192,8 @@ pub struct Evictor {
 }
 
 /// The sampling state of one database.
-struct Source {
-    sweep: Sweep,
+struct DbSampler {
+    sweep: SampleCursor,
     /// How many more keys may be evicted from this database before it must be sampled again.
     victims_left: usize,
 }
@@ -202,7 +202,7 @@ struct Source {
 struct Candidate {
     score: u64,
     /// A random tiebreaker. Among equal scores, the lowest is evicted first.
-    lot: f32,
+    tiebreaker: f32,
     stamp: u64,
     db: usize,
     slot: Slot,
@@ -213,7 +213,7 @@ struct Candidate {
 
 impl Candidate {
     fn rank(&self) -> u128 {
-        u128::from(self.score) << 32 | u128::from(!self.lot.to_bits())
+        u128::from(self.score) << 32 | u128::from(!self.tiebreaker.to_bits())
     }
 }
 
@@ -234,7 +234,7 @@ impl Evictor {
     pub fn pick<'k>(
         &mut self,
         keyspace: &'k Keyspace,
-        knobs: Knobs,
+        knobs: EvictionConfig,
         now_ms: i64,
         rng: &mut fastrand::Rng,
         gives_up: &dyn Fn() -> bool,
@@ -272,7 +272,7 @@ impl Evictor {
 
     /// Ends the round, and rescores the pooled candidates for the new time.
     fn set_time(&mut self, now_ms: i64) {
-        let Knobs { policy, lfu, .. } = self.knobs;
+        let EvictionConfig { policy, lfu, .. } = self.knobs;
         (self.now_ms, self.last_victims, self.victims, self.victims_left) = (now_ms, self.victims, 0, 0);
         for candidate in &mut self.pool {
             candidate.score = policy.score(candidate.stamp, now_ms, lfu);
@@ -319,7 +319,7 @@ impl Evictor {
         rng: &mut fastrand::Rng,
         gives_up: &dyn Fn() -> bool,
     ) -> Result<usize, NoVictim> {
-        let Knobs { policy, lfu, .. } = self.knobs;
+        let EvictionConfig { policy, lfu, .. } = self.knobs;
         let now_ms = self.now_ms;
         let read_keys =
             self.sample_keys.max(SPREAD_KEYS * FULL_SAMPLES / populations.len().max(FULL_SAMPLES));
@@ -332,12 +332,12 @@ impl Evictor {
             // A candidate from a large database represents more keys, so it wins proportionally more ties.
             let sampled_share = self.sample_keys.min(population.keys) as f32 / population.keys as f32;
             let source =
-                self.sources.entry(db).or_insert_with(|| Source { sweep: Sweep::new(rng), victims_left: 0 });
+                self.sources.entry(db).or_insert_with(|| DbSampler { sweep: SampleCursor::new(rng), victims_left: 0 });
             source.sweep.sample(population, read_keys, gives_up, |slot, entry| {
                 let stamp = policy.stamp(entry);
                 found.push(Candidate {
                     score: policy.score(stamp, now_ms, lfu),
-                    lot: rng.f32() * sampled_share,
+                    tiebreaker: rng.f32() * sampled_share,
                     stamp,
                     db,
                     slot,

@@ -35,7 +35,7 @@ fn number(victim: &Victim<'_>) -> i64 {
 /// Returns the numbers of the keys in the order of their eviction.
 fn order(policy: Policy, samples: usize) -> Vec<i64> {
     let keyspace = filled(policy);
-    let knobs = Knobs { policy, samples, ..Knobs::default() };
+    let knobs = EvictionConfig { policy, samples, ..EvictionConfig::default() };
     let (mut evictor, mut rng) = (Evictor::default(), fastrand::Rng::with_seed(1));
     let mut order = Vec::new();
     while let Ok(mut victim) = evictor.pick(&keyspace, knobs, NOW_MS, &mut rng, &|| false) {
@@ -89,7 +89,7 @@ fn idle_and_rarely_used_keys_are_evicted_first() {
 #[test]
 fn of_popular_keys_with_one_counter_the_idle_ones_are_evicted_first() {
     let score = |counter, idle_min: i64| {
-        lfu_score(lfu_with(counter, NOW_MS - 60_000 * idle_min), NOW_MS, LfuKnobs::default())
+        lfu_score(lfu_with(counter, NOW_MS - 60_000 * idle_min), NOW_MS, LfuConfig::default())
     };
     let in_order = [score(5, 1), score(5, 0), score(9, 3), score(7, 1), score(6, 0), score(207, 200)];
     assert!(in_order.is_sorted_by(|earlier, later| earlier > later), "{in_order:?}");
@@ -106,7 +106,7 @@ fn lfu_leaves_room_for_new_keys_in_a_cache_of_any_size() {
             guard.upsert(&key, NewValue::Int(n), None).0.set_access(lfu_with(counter, NOW_MS));
         };
         (0..keys).for_each(write);
-        let knobs = Knobs { policy: Policy::AllkeysLfu, ..Knobs::default() };
+        let knobs = EvictionConfig { policy: Policy::AllkeysLfu, ..EvictionConfig::default() };
         let (mut evictor, mut rng, mut new_keys) = (Evictor::default(), fastrand::Rng::with_seed(1), 0);
         for n in keys..4 * keys {
             write(n);
@@ -129,7 +129,7 @@ fn allkeys_random_ignores_the_idle_time() {
 #[test]
 fn deleted_candidates_are_skipped() {
     let keyspace = filled(Policy::AllkeysLru);
-    let knobs = Knobs { policy: Policy::AllkeysLru, ..Knobs::default() };
+    let knobs = EvictionConfig { policy: Policy::AllkeysLru, ..EvictionConfig::default() };
     let (mut evictor, mut rng) = (Evictor::default(), fastrand::Rng::with_seed(2));
     evictor.pick(&keyspace, knobs, NOW_MS, &mut rng, &|| false).unwrap();
     keyspace.dbs().iter().for_each(|db| drop(db.take_all()));
@@ -150,7 +150,7 @@ fn each_policy_waits_for_the_only_slot_and_finds_its_only_expiring_key() {
     }
     for policy in Policy::ALL.into_iter().filter(|policy| *policy != Policy::NoEviction) {
         let (mut evictor, mut rng) = (Evictor::default(), fastrand::Rng::with_seed(2));
-        let (knobs, held) = (Knobs { policy, ..Knobs::default() }, std::cell::Cell::new(Some(lock())));
+        let (knobs, held) = (EvictionConfig { policy, ..EvictionConfig::default() }, std::cell::Cell::new(Some(lock())));
         assert_eq!(evictor.pick(&keyspace, knobs, NOW_MS, &mut rng, &|| true).err(), Some(NoVictim::GaveUp));
         let victim = evictor.pick(&keyspace, knobs, NOW_MS, &mut rng, &|| held.take().is_none()).unwrap();
         assert!(!policy.is_volatile() || number(&victim) == 21);
@@ -160,7 +160,7 @@ fn each_policy_waits_for_the_only_slot_and_finds_its_only_expiring_key() {
 #[test]
 fn a_candidate_that_was_used_meanwhile_stays() {
     let keyspace = filled(Policy::AllkeysLru);
-    let knobs = Knobs { policy: Policy::AllkeysLru, samples: 64, ..Knobs::default() };
+    let knobs = EvictionConfig { policy: Policy::AllkeysLru, samples: 64, ..EvictionConfig::default() };
     let (mut evictor, mut rng) = (Evictor::default(), fastrand::Rng::with_seed(2));
     evictor.pick(&keyspace, knobs, NOW_MS, &mut rng, &|| false).unwrap();
     for (db, key) in keyspace.dbs().iter().flat_map(|db| (KEYS / 2..KEYS).map(move |n| (db, key(n)))) {
@@ -178,7 +178,7 @@ fn the_oldest_key_is_found_if_it_is_alone_in_its_database() {
         guard.upsert(&key(n), NewValue::Int(n), None).0.set_access(lru(used_ms));
     }
     let (knobs, rng) =
-        (Knobs { policy: Policy::AllkeysLru, ..Knobs::default() }, &mut fastrand::Rng::with_seed(1));
+        (EvictionConfig { policy: Policy::AllkeysLru, ..EvictionConfig::default() }, &mut fastrand::Rng::with_seed(1));
     assert_eq!(number(&Evictor::default().pick(&keyspace, knobs, NOW_MS, rng, &|| false).unwrap()), 0);
 }
 
@@ -190,7 +190,7 @@ fn used_victims(keys: i64, victims: usize, describe: impl Fn(i64) -> (usize, Str
         let mut guard = keyspace.dbs()[db].lock_write(Slot::of(&key));
         guard.upsert(&key, NewValue::Int(n), None).0.set_access(lru(NOW_MS - 9_000 * i64::from(is_idle)));
     }
-    let knobs = Knobs { policy: Policy::AllkeysLru, ..Knobs::default() };
+    let knobs = EvictionConfig { policy: Policy::AllkeysLru, ..EvictionConfig::default() };
     let (mut evictor, mut rng) = (Evictor::default(), fastrand::Rng::with_seed(1));
     let is_used = |_: &usize| {
         let mut victim = evictor.pick(&keyspace, knobs, NOW_MS, &mut rng, &|| false).unwrap();
@@ -230,7 +230,7 @@ fn among_few_keys_a_better_victim_is_found_at_once() {
         keyspace.dbs()[db].lock_write(Slot::of(&key(n))).upsert(&key(n), NewValue::Int(n), Some(at_ms));
     };
     (0..250).for_each(|n| write(0, n, NOW_MS + 9_000));
-    let knobs = Knobs { policy: Policy::VolatileTtl, ..Knobs::default() };
+    let knobs = EvictionConfig { policy: Policy::VolatileTtl, ..EvictionConfig::default() };
     let (mut evictor, mut rng) = (Evictor::default(), fastrand::Rng::with_seed(1));
     let mut db_of_victim =
         || evictor.pick(&keyspace, knobs, NOW_MS, &mut rng, &|| false).unwrap().slot.db_index();

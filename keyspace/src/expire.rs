@@ -27,14 +27,14 @@ const PATIENCE: Duration = Duration::from_millis(1);
 /// The cycle that removes expired keys. Each database has its own cursor, so one with many long-lived keys does not
 /// delay the others.
 pub struct ExpireCycle {
-    rounds: BTreeMap<usize, Position>,
+    rounds: BTreeMap<usize, ExpireCursor>,
     /// The database of the last step.
     last_db: usize,
     rng: fastrand::Rng,
 }
 
 #[derive(Default)]
-struct Position {
+struct ExpireCursor {
     slot: usize,
     /// The position in the slot's table, see [`Table::scan`](crate::table::Table::scan).
     cursor: u64,
@@ -42,7 +42,7 @@ struct Position {
 
 /// The result of a step.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct Step {
+pub struct ExpireStepStats {
     /// The number of visited keys with an expiry.
     pub met: usize,
     /// The number of expired keys.
@@ -76,11 +76,11 @@ impl ExpireCycle {
         now_ms: i64,
         entries: usize,
         on_expired: impl FnMut(&mut SlotGuard<'_>, &[u8]),
-    ) -> Option<Step> {
+    ) -> Option<ExpireStepStats> {
         self.last_db = db.index();
         let position = self.rounds.entry(db.index()).or_default();
         let (guard, is_new_lap) = position.next_slot(db)?;
-        Some(Step { is_new_lap, ..position.visit(guard, now_ms, entries, on_expired) })
+        Some(ExpireStepStats { is_new_lap, ..position.visit(guard, now_ms, entries, on_expired) })
     }
 
     /// Like [`ExpireCycle::step`], but starts at a random position among the expiring keys.
@@ -90,22 +90,22 @@ impl ExpireCycle {
         now_ms: i64,
         entries: usize,
         on_expired: impl FnMut(&mut SlotGuard<'_>, &[u8]),
-    ) -> Option<Step> {
+    ) -> Option<ExpireStepStats> {
         let slot = db.visible_expires()?.pick(&mut self.rng)?;
-        let mut position = Position { slot: slot.index(), cursor: self.rng.u64(..) };
+        let mut position = ExpireCursor { slot: slot.index(), cursor: self.rng.u64(..) };
         Some(position.visit(db.try_lock_for(slot, PATIENCE)?, now_ms, entries, on_expired))
     }
 }
 
-impl Position {
+impl ExpireCursor {
     fn visit(
         &mut self,
         mut guard: SlotGuard<'_>,
         now_ms: i64,
         entries: usize,
         mut on_expired: impl FnMut(&mut SlotGuard<'_>, &[u8]),
-    ) -> Step {
-        let mut step = Step { db: guard.db_index(), ..Step::default() };
+    ) -> ExpireStepStats {
+        let mut step = ExpireStepStats { db: guard.db_index(), ..ExpireStepStats::default() };
         let mut expired: Vec<Box<[u8]>> = Vec::new();
         self.cursor = guard.scan_expiring(self.cursor, entries, |entry| {
             step.met += 1;
@@ -131,18 +131,18 @@ impl Position {
 
     /// Locks the current slot, or the next one with expiring keys. Also returns whether a new round began.
     fn next_slot<'k>(&mut self, db: &'k Db) -> Option<(SlotGuard<'k>, bool)> {
-        let census = db.visible_expires()?;
+        let key_counts = db.visible_expires()?;
         for is_new_lap in [false, true] {
-            while let Some(slot) = census.next(self.slot) {
+            while let Some(slot) = key_counts.next(self.slot) {
                 if slot.index() != self.slot {
-                    *self = Position { slot: slot.index(), cursor: 0 };
+                    *self = ExpireCursor { slot: slot.index(), cursor: 0 };
                 }
                 if let Some(guard) = db.try_lock_for(slot, PATIENCE) {
                     return Some((guard, is_new_lap));
                 }
-                *self = Position { slot: self.slot + 1, cursor: 0 };
+                *self = ExpireCursor { slot: self.slot + 1, cursor: 0 };
             }
-            *self = Position::default();
+            *self = ExpireCursor::default();
         }
         None
     }
@@ -227,7 +227,7 @@ impl StreamCycle {
     fn next_slot<'k>(&mut self, keyspace: &'k Keyspace) -> Option<SlotGuard<'k>> {
         loop {
             let db = keyspace.db(self.db)?;
-            let Some(slot) = db.streams_census().and_then(|census| census.next(self.slot)) else {
+            let Some(slot) = db.extended_stream_counts().and_then(|key_counts| key_counts.next(self.slot)) else {
                 (self.db, self.slot, self.key) = (self.db + 1, 0, None);
                 continue;
             };

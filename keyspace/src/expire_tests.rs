@@ -44,7 +44,7 @@ fn a_round_visits_all_keys_in_short_steps() {
     }
     let mut cycle = ExpireCycle::new(SEED);
     for db in cycle.databases(&keyspace) {
-        let mut step = Step::default();
+        let mut step = ExpireStepStats::default();
         while !step.is_new_lap {
             let mut in_step = 0;
             let on_expired = |guard: &mut SlotGuard<'_>, key: &[u8]| {

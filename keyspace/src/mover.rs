@@ -1,9 +1,9 @@
-//! `Mover`: moves blocks of memory out of sparse pages, for [defragmentation](crate::defrag).
+//! `Defragmenter`: moves blocks of memory out of sparse pages, for [defragmentation](crate::defrag).
 //!
 //! Moving a block needs no unsafe code: a copy is allocated, and the original is dropped. The allocator packs the
 //! copies together. Shared blocks are not moved, because copying one would not free the original.
 //!
-//! Large values are moved incrementally. A value calls [`Mover::part`] for each of its long sequences, always in the
+//! Large values are moved incrementally. A value calls [`Defragmenter::part`] for each of its long sequences, always in the
 //! same order. The defragmenter skips the parts that earlier steps completed, and records where its budget ran out. If
 //! commands change the value between steps, some blocks are visited twice or not at all, which is harmless.
 
@@ -20,24 +20,24 @@ const BYTES_PER_VISIT: usize = 256;
 pub(crate) const MAX_TREE_LEN: usize = 2048;
 
 /// A type-erased value inside a memory block. Only its address is used.
-pub trait InBlock {}
+pub trait BlockContent {}
 
-impl<T> InBlock for T {}
+impl<T> BlockContent for T {}
 
 /// Decides whether the block that contains a value is in a sparse page, and should move.
-pub type IsSparse = fn(&dyn InBlock) -> bool;
+pub type IsSparse = fn(&dyn BlockContent) -> bool;
 
 /// The numbers of visited blocks and keys. A hit is a block that was moved, or a key with such a block.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub struct Tally {
+pub struct DefragCounts {
     pub hits: u64,
     pub misses: u64,
     pub key_hits: u64,
     pub key_misses: u64,
 }
 
-impl AddAssign for Tally {
-    fn add_assign(&mut self, other: Tally) {
+impl AddAssign for DefragCounts {
+    fn add_assign(&mut self, other: DefragCounts) {
         self.hits += other.hits;
         self.misses += other.misses;
         self.key_hits += other.key_hits;
@@ -47,27 +47,27 @@ impl AddAssign for Tally {
 
 /// Where the next step continues in a value.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct Bookmark {
+pub struct ResumePoint {
     part: usize,
     /// An index or a key, depending on the part.
     at: u128,
 }
 
 /// Moves memory blocks out of sparse pages, within the budget of one defragmentation step.
-pub struct Mover {
+pub struct Defragmenter {
     is_sparse: IsSparse,
     /// The number of blocks that may still be visited.
     budget: usize,
-    pub tally: Tally,
-    from: Bookmark,
+    pub tally: DefragCounts,
+    from: ResumePoint,
     next_part: usize,
-    stopped_at: Option<Bookmark>,
+    stopped_at: Option<ResumePoint>,
 }
 
-impl Mover {
-    pub fn new(is_sparse: IsSparse, budget: usize) -> Mover {
+impl Defragmenter {
+    pub fn new(is_sparse: IsSparse, budget: usize) -> Defragmenter {
         let (tally, from) = Default::default();
-        Mover { is_sparse, budget, tally, from, next_part: 0, stopped_at: None }
+        Defragmenter { is_sparse, budget, tally, from, next_part: 0, stopped_at: None }
     }
 
     pub fn is_exhausted(&self) -> bool {
@@ -79,7 +79,7 @@ impl Mover {
     }
 
     /// Runs `visit` to defragment a value, resuming at `from`. Returns where to resume if the budget ran out.
-    pub fn value(&mut self, from: Bookmark, visit: impl FnOnce(&mut Mover)) -> Option<Bookmark> {
+    pub fn value(&mut self, from: ResumePoint, visit: impl FnOnce(&mut Defragmenter)) -> Option<ResumePoint> {
         (self.from, self.next_part) = (from, 0);
         visit(self);
         self.stopped_at.take()
@@ -89,7 +89,7 @@ impl Mover {
     /// receives a position, initially 0. It processes one element and returns the next position, or `None` at the end.
     ///
     /// Requires: `visit` does not call this method recursively.
-    pub fn part(&mut self, mut visit: impl FnMut(&mut Mover, u128) -> Option<u128>) {
+    pub fn part(&mut self, mut visit: impl FnMut(&mut Defragmenter, u128) -> Option<u128>) {
         let part = self.next_part;
         self.next_part += 1;
         if part < self.from.part || self.stopped_at.is_some() {
@@ -100,30 +100,30 @@ impl Mover {
         while let Some(next) = visit(self, at) {
             self.spend(1);
             if self.is_exhausted() {
-                self.stopped_at = Some(Bookmark { part, at: next });
+                self.stopped_at = Some(ResumePoint { part, at: next });
                 return;
             }
             at = next;
         }
     }
 
-    /// Like [`Mover::part`], for the indices below `len`.
-    pub fn indices(&mut self, len: usize, mut visit: impl FnMut(&mut Mover, usize)) {
-        self.part(|mover, at| {
+    /// Like [`Defragmenter::part`], for the indices below `len`.
+    pub fn indices(&mut self, len: usize, mut visit: impl FnMut(&mut Defragmenter, usize)) {
+        self.part(|defragmenter, at| {
             let index = usize::try_from(at).ok().filter(|&index| index < len)?;
-            visit(mover, index);
+            visit(defragmenter, index);
             Some(at + 1)
         });
     }
 
-    /// Like [`Mover::part`], for work that later steps should not repeat.
-    pub fn once(&mut self, mut visit: impl FnMut(&mut Mover)) {
-        self.indices(1, |mover, _| visit(mover));
+    /// Like [`Defragmenter::part`], for work that later steps should not repeat.
+    pub fn once(&mut self, mut visit: impl FnMut(&mut Defragmenter)) {
+        self.indices(1, |defragmenter, _| visit(defragmenter));
     }
 
     /// Returns whether the block that contains `value` must move, and counts it.
     #[inline]
-    pub fn must_move(&mut self, value: &dyn InBlock, block_bytes: usize) -> bool {
+    pub fn must_move(&mut self, value: &dyn BlockContent, block_bytes: usize) -> bool {
         let must_move = block_bytes <= MAX_MOVED_BYTES && (self.is_sparse)(value);
         self.count(must_move);
         self.spend(if must_move { 1 + block_bytes / BYTES_PER_VISIT } else { 1 });
@@ -193,7 +193,7 @@ impl Mover {
         must_move
     }
 
-    /// Replaces a B-tree with its clone, if it [must move](Mover::must_move_tree).
+    /// Replaces a B-tree with its clone, if it [must move](Defragmenter::must_move_tree).
     pub fn tree<T: Clone>(
         &mut self,
         tree: &mut T,

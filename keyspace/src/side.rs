@@ -3,7 +3,7 @@
 
 mod readers;
 
-pub use readers::Readers;
+pub use readers::TrackingClients;
 
 use crate::hash::hash;
 use crate::table::{Item, Table};
@@ -15,11 +15,11 @@ pub type ClientId = u64;
 #[derive(Default)]
 pub struct SideTables {
     /// Clients that watch keys (WATCH).
-    pub watched: Waiters,
+    pub watched: ClientsByKey,
     /// Clients that are blocked on keys (BLPOP and similar commands), in the order of arrival.
-    pub blocked: Waiters,
+    pub blocked: ClientsByKey,
     /// Clients that have read keys (client-side caching).
-    pub tracked: Readers,
+    pub tracked: TrackingClients,
 }
 
 impl SideTables {
@@ -30,19 +30,19 @@ impl SideTables {
 
 /// The clients for each key, in the order in which they were added.
 #[derive(Default)]
-pub struct Waiters {
-    by_key: Table<Waiting>,
+pub struct ClientsByKey {
+    by_key: Table<KeyClients>,
 }
 
-struct Waiting(Box<(Box<[u8]>, Vec<ClientId>)>);
+struct KeyClients(Box<(Box<[u8]>, Vec<ClientId>)>);
 
-impl Item for Waiting {
+impl Item for KeyClients {
     fn key(&self) -> &[u8] {
         &self.0.0
     }
 }
 
-impl Waiters {
+impl ClientsByKey {
     pub fn is_empty(&self) -> bool {
         self.by_key.is_empty()
     }
@@ -53,7 +53,7 @@ impl Waiters {
 
     /// Adds a client to a key. Returns false if it was already registered.
     pub fn add(&mut self, key: &[u8], client: ClientId) -> bool {
-        let make = || Waiting(Box::new((key.into(), Vec::new())));
+        let make = || KeyClients(Box::new((key.into(), Vec::new())));
         let (waiting, _) = self.by_key.find_or_insert_with(hash(key), key, make);
         let clients = &mut waiting.0.1;
         let is_new = !clients.contains(&client);
@@ -66,7 +66,7 @@ impl Waiters {
     /// Removes a client from a key. Returns false if it was not registered.
     pub fn remove(&mut self, key: &[u8], client: ClientId) -> bool {
         let hash = hash(key);
-        let Some(Waiting(waiting)) = self.by_key.find_mut(hash, key) else { return false };
+        let Some(KeyClients(waiting)) = self.by_key.find_mut(hash, key) else { return false };
         let clients = &mut waiting.1;
         let Some(index) = clients.iter().position(|&other| other == client) else { return false };
         clients.remove(index);
@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     fn clients_keep_the_order_of_arrival() {
-        let mut waiters = Waiters::default();
+        let mut waiters = ClientsByKey::default();
         assert!(waiters.add(b"list", 7) && waiters.add(b"list", 3) && waiters.add(b"other", 7));
         assert!(!waiters.add(b"list", 7), "added already");
         assert_eq!((waiters.get(b"list"), waiters.get(b"none")), (&[7, 3][..], &[][..]));

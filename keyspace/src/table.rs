@@ -35,7 +35,7 @@ use std::mem;
 use std::ops::Range;
 
 use crate::hash::hash;
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use crate::prefetch::{Address, prefetch, prefetch_all};
 
 /// An item of a table. It must be one word with a niche, so that a bucket fits into a cache line.
@@ -47,7 +47,7 @@ pub trait Item {
 }
 
 /// The number of items in a bucket.
-const PLACES: usize = 6;
+const BUCKET_CAPACITY: usize = 6;
 /// The mean number of items per bucket above which an insertion splits a bucket. A lower value leaves buckets
 /// underfilled, and a higher one needs more overflow buckets. Between 4½ and 5½, the memory per item hardly changes.
 const MAX_LOAD: usize = 5;
@@ -91,7 +91,7 @@ type Segments<T> = Vec<Vec<Bucket<T>>>;
 #[repr(align(64))]
 struct Bucket<T> {
     marks: Fingerprints,
-    items: [Option<T>; PLACES],
+    items: [Option<T>; BUCKET_CAPACITY],
     /// Invariant: a chain's buckets are filled in order. So only the last bucket has free lanes, and
     /// an overflow bucket is never empty.
     overflow: Option<Box<Bucket<T>>>,
@@ -389,7 +389,7 @@ impl<T: Item> Table<T> {
     /// Returns a random item. All items have the same probability, if overflow chains are short.
     pub fn random(&self, rng: &mut fastrand::Rng) -> Option<&T> {
         /// Rejection sampling: each chain is treated as having this many lanes, and picking a free lane causes a retry.
-        const DRAWN: usize = 2 * PLACES;
+        const DRAWN: usize = 2 * BUCKET_CAPACITY;
         const TRIES: usize = 256;
         let root = &self.root;
         if root.len == 0 {
@@ -435,7 +435,7 @@ fn hash_at(position: u64) -> u64 {
 }
 
 /// The location of an item: its bucket index, its depth in the overflow chain, and its lane.
-struct Located {
+struct ItemLocation {
     index: usize,
     depth: usize,
     place: usize,
@@ -541,17 +541,17 @@ impl<T: Item> Root<T> {
 
     /// Finds the item with this key.
     #[inline]
-    fn locate(&self, hash: u64, key: &[u8]) -> Option<Located> {
+    fn locate(&self, hash: u64, key: &[u8]) -> Option<ItemLocation> {
         if self.len == 0 {
             return None;
         }
         let (mark, index) = (fingerprint(hash), self.index_of(hash));
         let mut chain = self.bucket(index).chain().enumerate();
-        chain.find_map(|(depth, bucket)| Some(Located { index, depth, place: bucket.place_of(mark, key)? }))
+        chain.find_map(|(depth, bucket)| Some(ItemLocation { index, depth, place: bucket.place_of(mark, key)? }))
     }
 
     #[inline]
-    fn item_mut(&mut self, located: Located) -> &mut T {
+    fn item_mut(&mut self, located: ItemLocation) -> &mut T {
         let mut bucket = self.bucket_mut(located.index);
         for _ in 0..located.depth {
             bucket = bucket.overflow.as_deref_mut().expect("found before");
@@ -583,7 +583,7 @@ impl<T: Item> Root<T> {
 
 impl<T> Default for Bucket<T> {
     fn default() -> Bucket<T> {
-        Bucket { marks: Fingerprints(0), items: [const { None }; PLACES], overflow: None }
+        Bucket { marks: Fingerprints(0), items: [const { None }; BUCKET_CAPACITY], overflow: None }
     }
 }
 
@@ -722,7 +722,7 @@ impl Fingerprints {
     }
 
     fn count(self) -> usize {
-        (0..PLACES).filter(|&place| self.get(place) != 0).count()
+        (0..BUCKET_CAPACITY).filter(|&place| self.get(place) != 0).count()
     }
 }
 
@@ -762,8 +762,8 @@ impl<T: Item> Table<T> {
     pub(crate) fn defragment(
         &mut self,
         left: usize,
-        mover: &mut Mover,
-        mut visit: impl FnMut(&mut T, &mut Mover),
+        defragmenter: &mut Defragmenter,
+        mut visit: impl FnMut(&mut T, &mut Defragmenter),
     ) -> usize {
         let root = &mut self.root;
         let Some(last) = left.min(root.bucket_count()).checked_sub(1) else { return 0 };
@@ -771,23 +771,23 @@ impl<T: Item> Table<T> {
         let (segment, offset) = match (begin.checked_sub(FIRST), &mut root.rest) {
             (Some(beyond), Some(rest)) => {
                 if beyond == 0 {
-                    let segments = mover.boxed(rest);
-                    mover.vec(segments);
+                    let segments = defragmenter.boxed(rest);
+                    defragmenter.vec(segments);
                 }
                 (&mut rest[beyond / SEGMENT], beyond % SEGMENT)
             }
             _ => (&mut root.first, begin),
         };
         if offset == 0 {
-            mover.vec(segment);
+            defragmenter.vec(segment);
         }
         let buckets = &mut segment[offset..=offset + last - begin];
         prefetch_items(buckets);
         for mut bucket in buckets {
             loop {
-                bucket.items.iter_mut().flatten().for_each(|item| visit(item, mover));
+                bucket.items.iter_mut().flatten().for_each(|item| visit(item, defragmenter));
                 let Some(overflow) = &mut bucket.overflow else { break };
-                bucket = mover.boxed(overflow);
+                bucket = defragmenter.boxed(overflow);
             }
         }
         begin

@@ -48,7 +48,7 @@ impl<T: Item> Table<T> {
                     link.overflow.is_none() || link.marks.first_free().is_none(),
                     "there is a free place before the end of the chain"
                 );
-                for place in 0..PLACES {
+                for place in 0..BUCKET_CAPACITY {
                     let mark = link.items[place].as_ref().map_or(0, |item| {
                         assert_eq!(root.index_of(hash(item.key())), index);
                         fingerprint(hash(item.key()))
@@ -151,17 +151,17 @@ fn random_items_are_evenly_distributed() {
 #[test]
 fn fingerprints_find_their_places() {
     let mut marks = Fingerprints(0);
-    for place in 0..PLACES {
+    for place in 0..BUCKET_CAPACITY {
         assert_eq!(marks.first_free(), Some(place));
         marks.set(place, [9, 1, 255, 9, 128, 9][place]);
     }
     assert_eq!(marks.first_free(), None);
     assert!(marks.places_of(9).collect::<Vec<_>>().starts_with(&[0]));
     for mark in 1..=255 {
-        let true_places: Vec<usize> = (0..PLACES).filter(|&place| marks.get(place) == mark).collect();
+        let true_places: Vec<usize> = (0..BUCKET_CAPACITY).filter(|&place| marks.get(place) == mark).collect();
         let found: Vec<usize> = marks.places_of(mark).collect();
         assert!(true_places.iter().all(|place| found.contains(place)), "mark {mark}");
-        assert!(found.iter().all(|&place| place < PLACES));
+        assert!(found.iter().all(|&place| place < BUCKET_CAPACITY));
     }
     marks.set(2, 0);
     assert_eq!((marks.first_free(), marks.first_taken(), marks.count()), (Some(2), Some(0), 5));

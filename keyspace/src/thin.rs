@@ -21,7 +21,7 @@ use std::ops::{Deref, DerefMut};
 use std::ptr::{self, NonNull};
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use crate::prefetch::{CACHE_LINE, prefetch};
 use crate::table::Item;
 
@@ -92,8 +92,8 @@ impl ThinBytes {
     }
 
     /// Moves the block, unless it has other owners.
-    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
-        if self.is_unique() && mover.must_move(self.owners(), self.len()) {
+    pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
+        if self.is_unique() && defragmenter.must_move(self.owners(), self.len()) {
             *self = ThinBytes::new(self);
         }
     }

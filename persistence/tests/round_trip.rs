@@ -4,7 +4,7 @@ mod support;
 
 use balas_persistence::pieces::Pieces;
 use balas_persistence::rdb::*;
-use keyspace::access::LfuKnobs;
+use keyspace::access::LfuConfig;
 use keyspace::object::TypedValue;
 use keyspace::table::Item;
 use keyspace::types::Limits;
@@ -281,7 +281,7 @@ fn access_data_is_saved() {
     let idle = EncodeOptions { access: Access::Idle { now_ms }, ..EncodeOptions::default() };
     Encoder::new(idle).entry(&mut encoded, &entry);
     entry.set_access(keyspace::access::lfu_with(77, now_ms));
-    let knobs = LfuKnobs::default();
+    let knobs = LfuConfig::default();
     let freq = EncodeOptions { access: Access::Freq { now_ms, knobs }, ..EncodeOptions::default() };
     Encoder::new(freq).entry(&mut encoded, &entry);
     // These keys were read after the snapshot had begun.

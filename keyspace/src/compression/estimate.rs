@@ -1,7 +1,7 @@
 //! Predicts the memory of compressed strings outside of a server, for the tools.
 
 use super::train::{TRAINING_BYTES, TRAINING_STRINGS, train};
-use crate::compressor::{Codec, Shape};
+use crate::compressor::{Codec, KeyLayout};
 use crate::dictionary::{Dictionary, DictionaryContent, LENGTHS};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -19,7 +19,7 @@ impl Meter {
 
     /// Returns the memory of a key and its string, including allocator rounding.
     pub fn memory_bytes(&self, key_len: usize, expires: bool, text: &[u8]) -> usize {
-        self.0.memory_bytes(Shape { key_len, expires }, text)
+        self.0.memory_bytes(KeyLayout { key_len, expires }, text)
     }
 }
 
@@ -128,7 +128,7 @@ impl<T> Estimator<T> {
             |string: SampledString| string.weight / self.measured.probability(string.weighted_bytes());
         read(&items, &mut |index, text| {
             let string @ SampledString { key_len, expires, .. } = strings[index];
-            let plain_bytes = Shape { key_len, expires }.memory_bytes(text.len());
+            let plain_bytes = KeyLayout { key_len, expires }.memory_bytes(text.len());
             saved_bytes +=
                 keys_like(string) * (plain_bytes - meter.memory_bytes(key_len, expires, text)) as f64;
         })?;
@@ -140,7 +140,7 @@ impl<T> Estimator<T> {
 
 impl Estimator<Vec<u8>> {
     pub fn add_text(&mut self, id: impl Hash, key_len: usize, expires: bool, text: &[u8]) {
-        let bytes = Shape { key_len, expires }.memory_bytes(text.len());
+        let bytes = KeyLayout { key_len, expires }.memory_bytes(text.len());
         self.add(id, SampledString { key_len, expires, bytes, weight: 1.0 }, || text.to_vec());
     }
 

@@ -17,9 +17,9 @@ mod sample;
 mod train;
 
 pub use crate::compressor::{Compression, for_each_block};
-pub use crate::dictionary::{Compressed, CompressedString, DictionaryContent, LENGTHS, Totals};
+pub use crate::dictionary::{Compressed, CompressedString, DictionaryContent, LENGTHS, CompressionTotals};
 pub use estimate::{Estimator, Meter, Reservoir, SampledString};
-pub use pass::{Conversion, convert_key};
+pub use pass::{RecompressionPass, convert_key};
 pub use train::{TRAINING_BYTES, train};
 
 use crate::compressor::Codec;
@@ -30,11 +30,11 @@ use std::sync::Arc;
 use train::Trainer;
 
 /// Recompressing all keys must save more than `1 / WORTH_DIVISOR` of their memory.
-const WORTH_DIVISOR: usize = 32;
+const MIN_GAIN_DIVISOR: usize = 32;
 
 /// Which dictionary [`Compression::review`] prefers if both are about equally good.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Preference {
+pub enum DictionaryPreference {
     /// Keep the current dictionary, because a small gain does not justify recompressing all keys.
     Current,
     /// Use the new dictionary, because the current one may contain fragments of values deleted long ago.
@@ -42,12 +42,12 @@ pub enum Preference {
 }
 
 /// The result of [`Compression::review`].
-pub enum Verdict {
+pub enum ReviewOutcome {
     Unchanged,
-    /// The dictionary stays, but a [`Conversion`] would save memory.
+    /// The dictionary stays, but a [`RecompressionPass`] would save memory.
     Convert,
     /// There is a new dictionary, so this conversion must follow.
-    Replaced(Conversion),
+    Replaced(RecompressionPass),
 }
 
 impl Compression {
@@ -58,10 +58,10 @@ impl Compression {
     pub fn review(
         &self,
         keyspace: &Keyspace,
-        preference: Preference,
+        preference: DictionaryPreference,
         rng: &mut fastrand::Rng,
         pace: &mut dyn FnMut(usize),
-    ) -> Verdict {
+    ) -> ReviewOutcome {
         let current = self.codec.load_full();
         let (mut strings, mut trainer) = (RandomStrings::new(keyspace, rng.fork()), Trainer::default());
         let mut pace = |bytes| pace(bytes + sample::WORK_BYTES);
@@ -76,26 +76,26 @@ impl Compression {
             if current.dictionary.is_unused() {
                 self.codec.compare_and_swap(&current, Arc::default());
             }
-            return Verdict::Unchanged;
+            return ReviewOutcome::Unchanged;
         }
         let candidate = trainer.finish(&mut pace);
         let strings = RandomStrings::new(keyspace, rng.fork()).favoring_long();
         let Comparison { stored_bytes, old, new } =
             Comparison::of(strings, &current, &candidate, &mut || pace(sample::ENCODER_BYTES));
         let is_better = match preference {
-            Preference::Current => new.bytes + old.bytes / WORTH_DIVISOR < old.bytes,
-            Preference::New => new.bytes <= old.bytes,
+            DictionaryPreference::Current => new.bytes + old.bytes / MIN_GAIN_DIVISOR < old.bytes,
+            DictionaryPreference::New => new.bytes <= old.bytes,
         };
         if is_better && let Some(conversion) = self.begin_trial(&current, candidate, new.incompressible()) {
-            return Verdict::Replaced(conversion);
+            return ReviewOutcome::Replaced(conversion);
         }
         let has_skipped = current.set_skipped(old.incompressible());
-        let gains = old.bytes + stored_bytes / WORTH_DIVISOR < stored_bytes;
-        if has_skipped || gains { Verdict::Convert } else { Verdict::Unchanged }
+        let gains = old.bytes + stored_bytes / MIN_GAIN_DIVISOR < stored_bytes;
+        if has_skipped || gains { ReviewOutcome::Convert } else { ReviewOutcome::Unchanged }
     }
 
     /// Adopts a dictionary, and returns the conversion that must follow. Returns `None` if nothing has changed.
-    pub fn try_dictionary(&self, content: DictionaryContent) -> Option<Conversion> {
+    pub fn try_dictionary(&self, content: DictionaryContent) -> Option<RecompressionPass> {
         self.begin_trial(&self.codec.load_full(), content, 0)
     }
 
@@ -104,7 +104,7 @@ impl Compression {
         current: &Arc<Codec>,
         content: DictionaryContent,
         skipped: u32,
-    ) -> Option<Conversion> {
+    ) -> Option<RecompressionPass> {
         if content == current.dictionary.shared_content() {
             return None;
         }
@@ -113,7 +113,7 @@ impl Compression {
         // After a reset, the candidate consists of parts of flushed keys.
         let is_stored = Arc::ptr_eq(&self.codec.compare_and_swap(current, candidate.clone()), current);
         current.free_encoders();
-        is_stored.then(|| Conversion::with_trial(current.clone(), candidate))
+        is_stored.then(|| RecompressionPass::with_trial(current.clone(), candidate))
     }
 }
 

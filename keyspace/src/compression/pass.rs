@@ -11,9 +11,9 @@
 //! **Invariant:** at no point do the strings need more memory than before the trial.
 
 use super::sample::SLOT_PATIENCE;
-use crate::compressor::{Codec, Compression, Shape};
+use crate::compressor::{Codec, Compression, KeyLayout};
 use crate::db::Keyspace;
-use crate::defrag::Progress;
+use crate::defrag::PassStatus;
 use crate::entry::Entry;
 use crate::table::Item;
 use protocol::Slot;
@@ -25,9 +25,9 @@ const STEP_KEYS: usize = 128;
 const STEP_BYTES: usize = 16 * 1024;
 
 #[derive(Default)]
-pub struct Conversion {
+pub struct RecompressionPass {
     position: Position,
-    trial: Option<Trial>,
+    trial: Option<CodecEvaluation>,
     freed_bytes: i64,
 }
 
@@ -39,7 +39,7 @@ struct Position {
     cursor: u64,
 }
 
-struct Trial {
+struct CodecEvaluation {
     previous: Arc<Codec>,
     candidate: Arc<Codec>,
     /// The memory that the candidate saves for all visited strings, including those that would grow.
@@ -47,10 +47,10 @@ struct Trial {
     needs_second_pass: bool,
 }
 
-impl Conversion {
-    pub(super) fn with_trial(previous: Arc<Codec>, candidate: Arc<Codec>) -> Conversion {
-        let trial = Trial { previous, candidate, gain_bytes: 0, needs_second_pass: false };
-        Conversion { trial: Some(trial), ..Conversion::default() }
+impl RecompressionPass {
+    pub(super) fn with_trial(previous: Arc<Codec>, candidate: Arc<Codec>) -> RecompressionPass {
+        let trial = CodecEvaluation { previous, candidate, gain_bytes: 0, needs_second_pass: false };
+        RecompressionPass { trial: Some(trial), ..RecompressionPass::default() }
     }
 
     pub fn freed_bytes(&self) -> u64 {
@@ -58,17 +58,17 @@ impl Conversion {
     }
 
     /// Converts a few strings of one slot.
-    pub fn step(&mut self, keyspace: &Keyspace) -> Progress {
+    pub fn step(&mut self, keyspace: &Keyspace) -> PassStatus {
         let (compression, position) = (keyspace.compression(), &mut self.position);
         let Some(db) = keyspace.db(position.db) else { return self.end_pass(compression) };
-        let Some(slot) = db.keys_census().and_then(|census| census.next(position.slot)) else {
+        let Some(slot) = db.key_counts().and_then(|key_counts| key_counts.next(position.slot)) else {
             *position = Position { db: position.db + 1, ..Position::default() };
-            return Progress::Continues;
+            return PassStatus::Continues;
         };
         if slot.index() != position.slot {
             (position.slot, position.cursor) = (slot.index(), 0);
         }
-        let Some(mut guard) = db.try_lock_for(slot, SLOT_PATIENCE) else { return Progress::Blocked };
+        let Some(mut guard) = db.try_lock_for(slot, SLOT_PATIENCE) else { return PassStatus::Blocked };
         let (mut found, mut keys, mut bytes) = (Vec::<Box<[u8]>>::new(), 0, 0);
         loop {
             position.cursor = guard.scan(position.cursor, |entry| {
@@ -81,7 +81,7 @@ impl Conversion {
                 {
                     // The string was written during the trial.
                     bytes += string.len();
-                    let previous_bytes = trial.previous.memory_bytes(Shape::of(entry), &string.to_bytes());
+                    let previous_bytes = trial.previous.memory_bytes(KeyLayout::of(entry), &string.to_bytes());
                     trial.gain_bytes += previous_bytes as i64 - memory_bytes(entry);
                 }
             });
@@ -94,7 +94,7 @@ impl Conversion {
             guard.entry_to_move(&key).into_iter().for_each(|entry| self.convert(compression, entry));
         }
         guard.unlock_fairly();
-        Progress::Continues
+        PassStatus::Continues
     }
 
     fn convert(&mut self, compression: &Compression, entry: &mut Entry) {
@@ -111,21 +111,21 @@ impl Conversion {
         *entry = converted;
     }
 
-    fn end_pass(&mut self, compression: &Compression) -> Progress {
+    fn end_pass(&mut self, compression: &Compression) -> PassStatus {
         match self.trial.take() {
             Some(trial) if trial.gain_bytes < 0 => {
                 compression.codec.compare_and_swap(&trial.candidate, trial.previous);
             }
             Some(trial) if trial.needs_second_pass => {}
-            _ => return Progress::Complete,
+            _ => return PassStatus::Complete,
         }
         self.position = Position::default();
-        Progress::Continues
+        PassStatus::Continues
     }
 }
 
 fn memory_bytes(entry: &Entry) -> i64 {
-    entry.compressible().map_or(0, |string| Shape::of(entry).memory_bytes(string.stored_len()) as i64)
+    entry.compressible().map_or(0, |string| KeyLayout::of(entry).memory_bytes(string.stored_len()) as i64)
 }
 
 /// Converts the string at one key. Returns false if its slot is busy.

@@ -1,7 +1,7 @@
 //! Draws random strings from a keyspace, and compares two dictionaries on them. Strings are processed one at a time, so a
 //! large sample needs little memory.
 
-use crate::compressor::{Codec, Shape, length_class};
+use crate::compressor::{Codec, KeyLayout, length_class};
 use crate::db::Keyspace;
 use crate::dictionary::{Dictionary, DictionaryContent, LENGTHS};
 use crate::hash::hash;
@@ -28,9 +28,9 @@ pub(super) const SLOT_PATIENCE: Duration = Duration::from_millis(1);
 /// After so many timeouts, busy slots are skipped immediately.
 const MAX_BLOCKED: usize = 20;
 
-pub(super) struct Drawn {
+pub(super) struct SampledString {
     pub text: Vec<u8>,
-    shape: Shape,
+    shape: KeyLayout,
     stored_len: usize,
     /// The current codec has compressed it.
     is_converted: bool,
@@ -75,7 +75,7 @@ impl<'k> RandomStrings<'k> {
     }
 
     /// Calls `pace` between locks.
-    pub(super) fn next(&mut self, current: &Codec, pace: &mut dyn FnMut()) -> Option<Drawn> {
+    pub(super) fn next(&mut self, current: &Codec, pace: &mut dyn FnMut()) -> Option<SampledString> {
         loop {
             self.draws_left = self.draws_left.checked_sub(1)?;
             pace();
@@ -85,11 +85,11 @@ impl<'k> RandomStrings<'k> {
         }
     }
 
-    fn draw(&mut self, current: &Codec) -> Option<Drawn> {
+    fn draw(&mut self, current: &Codec) -> Option<SampledString> {
         let rank = self.rng.usize(..*self.ends.last()?);
         let index = self.ends.partition_point(|end| *end <= rank);
         let (db, before) = (&self.keyspace.dbs()[index], self.ends[..index].last().unwrap_or(&0));
-        let (slot, _) = db.keys_census()?.place_of_key(rank - before)?;
+        let (slot, _) = db.key_counts()?.locate_key(rank - before)?;
         let guard =
             if self.blocked < MAX_BLOCKED { db.try_lock_for(slot, SLOT_PATIENCE) } else { db.try_lock(slot) };
         self.blocked += usize::from(guard.is_none());
@@ -98,9 +98,9 @@ impl<'k> RandomStrings<'k> {
         let is_weighted = self.favors_long && self.seen.len() >= UNWEIGHTED_STRINGS;
         let weight = if is_weighted { LONG_BYTES.div_ceil(string.len()) } else { 1 };
         // The hash decides, so that a key gets no second chance if it is drawn again.
-        (id.is_multiple_of(weight as u64) && self.seen.insert(id)).then(|| Drawn {
+        (id.is_multiple_of(weight as u64) && self.seen.insert(id)).then(|| SampledString {
             text: string.to_bytes().into_owned(),
-            shape: Shape::of(entry),
+            shape: KeyLayout::of(entry),
             stored_len: string.stored_len(),
             is_converted: string
                 .as_compressed()
@@ -151,7 +151,7 @@ pub(super) struct Score {
 }
 
 impl Score {
-    fn add(&mut self, string: &Drawn, bytes: usize) {
+    fn add(&mut self, string: &SampledString, bytes: usize) {
         let class = length_class(string.text.len());
         self.bytes += bytes * string.weight;
         self.strings_by_class[class] += 1;

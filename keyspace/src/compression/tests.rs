@@ -1,5 +1,5 @@
 use super::*;
-use crate::defrag::Progress;
+use crate::defrag::PassStatus;
 use crate::entry::{Entry, NewValue, ValueRef};
 use fastrand::Rng;
 use protocol::Slot;
@@ -60,19 +60,19 @@ fn memory_bytes(keyspace: &Keyspace) -> usize {
     keyspace.dbs().iter().map(of_db).sum()
 }
 
-fn review(keyspace: &Keyspace, preference: Preference) -> Verdict {
+fn review(keyspace: &Keyspace, preference: DictionaryPreference) -> ReviewOutcome {
     keyspace.compression().review(keyspace, preference, &mut Rng::with_seed(1), &mut |_| ())
 }
 
 fn convert(keyspace: &Keyspace) {
-    let mut pass = Conversion::default();
-    while pass.step(keyspace) != Progress::Complete {}
+    let mut pass = RecompressionPass::default();
+    while pass.step(keyspace) != PassStatus::Complete {}
 }
 
 fn trained() -> Keyspace {
     let keyspace = keyspace();
     fill(&keyspace, 0, |number| record(1, number));
-    assert!(matches!(review(&keyspace, Preference::Current), Verdict::Replaced(_)));
+    assert!(matches!(review(&keyspace, DictionaryPreference::Current), ReviewOutcome::Replaced(_)));
     convert(&keyspace);
     keyspace
 }
@@ -86,7 +86,7 @@ fn a_dictionary_shrinks_strings_that_do_not_repeat_themselves() {
     let keyspace = trained();
     assert!(memory_bytes(&keyspace) < plain_bytes / 2, "{} of {plain_bytes}", memory_bytes(&keyspace));
     assert_filled(&keyspace, 0, |number| record(1, number));
-    assert!(matches!(review(&keyspace, Preference::Current), Verdict::Unchanged));
+    assert!(matches!(review(&keyspace, DictionaryPreference::Current), ReviewOutcome::Unchanged));
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn other_data_gets_another_dictionary_and_the_old_one_goes_with_its_last_string(
     let exists = keyspace.compression().codec.load().dictionary.watch();
     let kept = copy(&keyspace, 0, "key:7");
     fill(&keyspace, 1, |number| record(2, number));
-    assert!(matches!(review(&keyspace, Preference::Current), Verdict::Replaced(_)));
+    assert!(matches!(review(&keyspace, DictionaryPreference::Current), ReviewOutcome::Replaced(_)));
     assert_filled(&keyspace, 0, |number| record(1, number));
     convert(&keyspace);
     assert!((0..2).all(|db| copy(&keyspace, db, "key:7").is_compressed()));
@@ -163,11 +163,11 @@ fn a_conversion_keeps_expiry_and_access_bits() {
 fn incompressible_lengths_are_skipped_until_a_sample_shows_a_gain() {
     let keyspace = keyspace();
     fill(&keyspace, 0, |number| noise(400, number));
-    assert!(matches!(review(&keyspace, Preference::Current), Verdict::Unchanged));
+    assert!(matches!(review(&keyspace, DictionaryPreference::Current), ReviewOutcome::Unchanged));
     fill(&keyspace, 1, |_| vec![b'a'; 400]);
     set(&keyspace, 1, "longer", &[b'a'; 4000]);
     assert!(!copy(&keyspace, 1, "key:0").is_compressed() && copy(&keyspace, 1, "longer").is_compressed());
-    assert!(!matches!(review(&keyspace, Preference::Current), Verdict::Unchanged));
+    assert!(!matches!(review(&keyspace, DictionaryPreference::Current), ReviewOutcome::Unchanged));
     convert(&keyspace);
     assert!(!copy(&keyspace, 0, "key:0").is_compressed() && copy(&keyspace, 1, "key:0").is_compressed());
 }
@@ -194,8 +194,8 @@ fn a_dictionary_of_flushed_keys_is_not_taken() {
         }
     };
     let verdict =
-        keyspace.compression().review(&keyspace, Preference::New, &mut Rng::with_seed(1), &mut flush);
-    assert!(keyspace.is_empty() && matches!(verdict, Verdict::Unchanged));
+        keyspace.compression().review(&keyspace, DictionaryPreference::New, &mut Rng::with_seed(1), &mut flush);
+    assert!(keyspace.is_empty() && matches!(verdict, ReviewOutcome::Unchanged));
     assert!(keyspace.compression().codec.load().dictionary.content().is_empty());
 }
 
@@ -207,8 +207,8 @@ fn an_old_dictionary_is_replaced_by_one_that_is_as_good() {
     keyspace.compression().set_dictionary(DictionaryContent(with_deleted_value.into()));
     convert(&keyspace);
     let exists = keyspace.compression().codec.load().dictionary.watch();
-    assert!(matches!(review(&keyspace, Preference::Current), Verdict::Unchanged));
-    assert!(matches!(review(&keyspace, Preference::New), Verdict::Replaced(_)));
+    assert!(matches!(review(&keyspace, DictionaryPreference::Current), ReviewOutcome::Unchanged));
+    assert!(matches!(review(&keyspace, DictionaryPreference::New), ReviewOutcome::Replaced(_)));
     convert(&keyspace);
     assert!(!exists());
 }
@@ -222,7 +222,7 @@ fn a_trial_never_inflates_the_keys_and_keeps_the_better_dictionary() {
         let (previous, before) = (keyspace.compression().dictionary().unwrap(), memory_bytes(&keyspace));
         let candidate = train((0..300).map(|number| record(2, number)));
         let mut conversion = keyspace.compression().try_dictionary(candidate.clone()).unwrap();
-        while conversion.step(&keyspace) != Progress::Complete {
+        while conversion.step(&keyspace) != PassStatus::Complete {
             assert!(memory_bytes(&keyspace) <= before);
         }
         assert!(keyspace.compression().dictionary() == Some(if is_kept { candidate } else { previous }));

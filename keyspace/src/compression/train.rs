@@ -28,21 +28,21 @@ const MIN_PIECE_GRAMS: usize = 4;
 const MAX_PIECE_GRAMS: usize = 256;
 
 #[derive(Clone, Copy, Default)]
-struct Count {
+struct GramCount {
     strings: u16,
     /// The 1-based index of the last string that contained this gram.
     last: u16,
 }
 
-struct Counts {
-    by_hash: Vec<Count>,
+struct GramCounts {
+    by_hash: Vec<GramCount>,
     shift: u32,
     strings: u16,
     used_cells: usize,
     frequent_cells: usize,
 }
 
-impl Counts {
+impl GramCounts {
     /// Counts the grams of a string, and returns how many of them have become frequent.
     fn add(&mut self, string: &[u8]) -> usize {
         self.strings += 1;
@@ -51,7 +51,7 @@ impl Counts {
             let count = self.of(gram);
             let is_first = count.last != number;
             used += usize::from(count.strings == 0);
-            *count = Count { strings: count.strings + u16::from(is_first), last: number };
+            *count = GramCount { strings: count.strings + u16::from(is_first), last: number };
             frequent += usize::from(is_first & (count.strings == MIN_STRINGS));
         }
         self.used_cells += used;
@@ -71,7 +71,7 @@ impl Counts {
     }
 
     #[inline]
-    fn of(&mut self, gram: &[u8]) -> &mut Count {
+    fn of(&mut self, gram: &[u8]) -> &mut GramCount {
         let index = self.index(gram);
         &mut self.by_hash[index]
     }
@@ -99,7 +99,7 @@ pub(super) struct Trainer {
     kept_bytes: usize,
     added_bytes: usize,
     /// Created after the first strings, because a small sample needs only a small table.
-    counts: Option<Counts>,
+    counts: Option<GramCounts>,
 }
 
 impl Trainer {
@@ -108,7 +108,7 @@ impl Trainer {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        let is_full = |counts: &Counts| counts.is_full() || usize::from(counts.strings) >= TRAINING_STRINGS;
+        let is_full = |counts: &GramCounts| counts.is_full() || usize::from(counts.strings) >= TRAINING_STRINGS;
         self.added_bytes >= TRAINING_BYTES || self.counts.as_ref().is_some_and(is_full)
     }
 
@@ -122,7 +122,7 @@ impl Trainer {
         // The rest of a string reaches little of the dictionary.
         let string = &string[..string.len().min(DICTIONARY_BYTES)];
         self.added_bytes += string.len();
-        let is_new = |counts: &mut Counts| counts.add(string) > string.len() / NEW_LAYOUT_DIVISOR;
+        let is_new = |counts: &mut GramCounts| counts.add(string) > string.len() / NEW_LAYOUT_DIVISOR;
         if self.counts.as_mut().is_none_or(is_new) && self.kept_bytes < KEPT_BYTES {
             self.kept_bytes += string.len();
             self.kept.push(string.to_vec());
@@ -132,13 +132,13 @@ impl Trainer {
         }
     }
 
-    fn count_kept(&self, pace: &mut dyn FnMut(usize)) -> Counts {
+    fn count_kept(&self, pace: &mut dyn FnMut(usize)) -> GramCounts {
         let cells = (self.kept_bytes.min(FIRST_BYTES) / 2).max(1 << 12).next_power_of_two();
-        let memory_bytes = self.memory_bytes() + cells * size_of::<Count>();
+        let memory_bytes = self.memory_bytes() + cells * size_of::<GramCount>();
         // Memory is announced before it is allocated, or a command would evict keys for it.
         pace(memory_bytes);
-        let (by_hash, shift) = (vec![Count::default(); cells], u64::BITS - cells.ilog2());
-        let mut counts = Counts { by_hash, shift, strings: 0, used_cells: 0, frequent_cells: 0 };
+        let (by_hash, shift) = (vec![GramCount::default(); cells], u64::BITS - cells.ilog2());
+        let mut counts = GramCounts { by_hash, shift, strings: 0, used_cells: 0, frequent_cells: 0 };
         for string in &self.kept {
             pace(memory_bytes);
             counts.add(string);
@@ -167,7 +167,7 @@ pub fn train(strings: impl IntoIterator<Item = impl AsRef<[u8]>>) -> DictionaryC
 }
 
 /// Calls `pace` often, with the number of pieces that it has memory for.
-fn choose_pieces(strings: &[Vec<u8>], mut counts: Counts, mut pace: impl FnMut(usize)) -> Vec<u8> {
+fn choose_pieces(strings: &[Vec<u8>], mut counts: GramCounts, mut pace: impl FnMut(usize)) -> Vec<u8> {
     let mut pieces = BinaryHeap::new();
     for (number, string) in (0..).zip(strings) {
         let (most, capacity) = (pieces.len() + string.len() / MIN_PIECE_GRAMS, pieces.capacity());
@@ -201,7 +201,7 @@ fn choose_pieces(strings: &[Vec<u8>], mut counts: Counts, mut pace: impl FnMut(u
     Vec::from_iter(chosen.into_iter().map(|(_, text)| text)).concat()
 }
 
-fn find_pieces(counts: &mut Counts, number: u16, string: &[u8], pieces: &mut BinaryHeap<Piece>) {
+fn find_pieces(counts: &mut GramCounts, number: u16, string: &[u8], pieces: &mut BinaryHeap<Piece>) {
     let (mut grams, mut sum) = (0, 0);
     for at in 0..=(string.len() + 1).saturating_sub(GRAM) {
         let count = string.get(at..at + GRAM).map_or(0, |gram| counts.of(gram).strings);

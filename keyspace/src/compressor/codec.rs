@@ -1,6 +1,6 @@
 //! `Codec`: compresses strings with one dictionary.
 
-use super::Shape;
+use super::KeyLayout;
 use crate::dictionary::{Compressed, Dictionary, DictionaryContent, HEADER_BYTES, LENGTHS};
 use lz4rip::block::{DictCompressorN, decompress_into_with_dict, get_maximum_output_size};
 use parking_lot::Mutex;
@@ -51,7 +51,7 @@ impl Codec {
     /// Calls `store` with the compressed form of `text`, or with `None` if that would not save an eighth of the entry's memory.
     pub(crate) fn compress<R>(
         &self,
-        shape: Shape,
+        shape: KeyLayout,
         text: &[u8],
         store: impl FnOnce(Option<Compressed<'_>>) -> R,
     ) -> R {
@@ -69,13 +69,13 @@ impl Codec {
     }
 
     /// Returns the memory that a key with this string would take.
-    pub(crate) fn memory_bytes(&self, shape: Shape, text: &[u8]) -> usize {
+    pub(crate) fn memory_bytes(&self, shape: KeyLayout, text: &[u8]) -> usize {
         self.compress(shape, text, |stored| shape.memory_bytes(stored.map_or(text, |stored| stored.0).len()))
     }
 }
 
 impl Encoder {
-    fn encode(&mut self, dictionary: &Dictionary, shape: Shape, text: &[u8]) -> Option<Compressed<'_>> {
+    fn encode(&mut self, dictionary: &Dictionary, shape: KeyLayout, text: &[u8]) -> Option<Compressed<'_>> {
         let room_bytes = HEADER_BYTES + get_maximum_output_size(text.len());
         if self.buffer.len() < room_bytes + text.len() {
             self.buffer = vec![0; (room_bytes + text.len()).next_multiple_of(4096)];
@@ -104,7 +104,7 @@ pub fn for_each_block(dictionary: &[u8], texts: &[&[u8]], mut check: impl FnMut(
         return;
     };
     for text in texts {
-        codec.compress(Shape { key_len: 0, expires: false }, text, |stored| {
+        codec.compress(KeyLayout { key_len: 0, expires: false }, text, |stored| {
             if let Some(stored) = stored {
             check(text, &stored.0[HEADER_BYTES..], &stored.to_vec());
             }

@@ -15,14 +15,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// The properties of a key that, together with its string's length, determine the size of its entry.
 #[derive(Clone, Copy)]
-pub(crate) struct Shape {
+pub(crate) struct KeyLayout {
     pub key_len: usize,
     pub expires: bool,
 }
 
-impl Shape {
-    pub(crate) fn of(entry: &Entry) -> Shape {
-        Shape { key_len: entry.key().len(), expires: entry.has_expiry() }
+impl KeyLayout {
+    pub(crate) fn of(entry: &Entry) -> KeyLayout {
+        KeyLayout { key_len: entry.key().len(), expires: entry.has_expiry() }
     }
 
     pub(crate) fn memory_bytes(self, len: usize) -> usize {
@@ -119,7 +119,7 @@ impl Compression {
         if codec.skips(text.len()) {
             return store(value);
         }
-        let stored = codec.compress(Shape { key_len: key.len(), expires }, text, |stored| match stored {
+        let stored = codec.compress(KeyLayout { key_len: key.len(), expires }, text, |stored| match stored {
             Some(stored) => Ok(store(NewValue::Compressed(stored))),
             None => Err(store),
         });
@@ -151,7 +151,7 @@ impl Compression {
     pub(crate) fn converted(&self, entry: &Entry) -> Option<Entry> {
         let string = self.unconverted(entry)?;
         let text = string.to_bytes();
-        let mut converted = self.codec.load().compress(Shape::of(entry), &text, |stored| {
+        let mut converted = self.codec.load().compress(KeyLayout::of(entry), &text, |stored| {
             let plain = || string.as_compressed().map(|_| NewValue::Plain(&text));
             Some(Entry::new(
                 entry.key(),

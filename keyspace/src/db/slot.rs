@@ -22,10 +22,10 @@ use std::ops::{Bound, Range};
 use protocol::{Module, Modules};
 
 use crate::compressor::Compression;
-use crate::db::snapshot::{Change, EVERYTHING, Portion, SlowSave};
+use crate::db::snapshot::{Change, EVERYTHING, StepLimit, IncrementalSave};
 use crate::entry::{Entry, NewValue, RefMut};
 use crate::hash::hash;
-use crate::mover::{Bookmark, Mover, is_name_sparse};
+use crate::defragmenter::{ResumePoint, Defragmenter, is_name_sparse};
 use crate::object::{Object, SharedObject, TypedValue};
 use crate::prefetch::Address;
 use crate::side::SideTables;
@@ -42,11 +42,11 @@ pub struct SlotData {
     expires: u32,
     /// The last snapshot that has saved this slot.
     pub(crate) epoch: u32,
-    extras: Option<Box<Extras>>,
+    extras: Option<Box<SlotExtras>>,
 }
 
 /// What became of a key's previous value when it was overwritten.
-pub enum Replaced {
+pub enum OldValue {
     Nothing,
     /// The value was small, and has already been freed.
     Small,
@@ -56,13 +56,13 @@ pub enum Replaced {
 
 /// State that most slots do not need, allocated on demand.
 #[derive(Default)]
-struct Extras {
+struct SlotExtras {
     side: Option<Box<SideTables>>,
-    slow_save: Option<Box<SlowSave>>,
-    /// Like `slow_save`, but for a snapshot of this slot alone.
-    own_save: Option<Box<SlowSave>>,
+    incremental_save: Option<Box<IncrementalSave>>,
+    /// Like `incremental_save`, but for a snapshot of this slot alone.
+    single_slot_save: Option<Box<IncrementalSave>>,
     /// An index of the table regions that contain expiring keys. Used only if such keys are rare.
-    expiring: Option<Box<expiring::Marks>>,
+    expiring: Option<Box<expiring::ExpiryBitmap>>,
     /// For each hash or set with expiring fields, the earliest expiry.
     timed: Deadlines,
     /// The number of sets in `timed`.
@@ -73,11 +73,11 @@ struct Extras {
     modules: Modules,
 }
 
-impl Extras {
+impl SlotExtras {
     fn is_empty(&self) -> bool {
         self.side.is_none()
-            && self.slow_save.is_none()
-            && self.own_save.is_none()
+            && self.incremental_save.is_none()
+            && self.single_slot_save.is_none()
             && self.expiring.is_none()
             && self.timed.is_empty()
             && self.streams.is_empty()
@@ -155,7 +155,7 @@ impl SlotData {
         key: &[u8],
         value: NewValue<'_>,
         expire_at_ms: Option<i64>,
-    ) -> (EntryMut<'_>, Replaced) {
+    ) -> (EntryMut<'_>, OldValue) {
         let hash = hash(key);
         self.before_change(hash, key, Change::Replacement);
         if self.has_timed() {
@@ -171,13 +171,13 @@ impl SlotData {
         }
         let mut entry = EntryMut { entry, expires: &mut self.expires, extras: &mut self.extras };
         if is_new {
-            return (entry, Replaced::Nothing);
+            return (entry, OldValue::Nothing);
         }
         let is_short =
             |object: &&SharedObject| object.as_contiguous().is_some_and(|bytes| bytes.len() < LARGE_BYTES);
         let object = entry.object_arc().filter(|object| !is_short(object)).cloned();
         entry.replace(value(), expire_at_ms);
-        (entry, object.map_or(Replaced::Small, Replaced::Object))
+        (entry, object.map_or(OldValue::Small, OldValue::Object))
     }
 
     /// Returns a key. If it does not exist, creates it with `value` and without an expiry. Also returns
@@ -336,7 +336,7 @@ impl SlotData {
 
     /// Removes and returns all keys. Side tables stay.
     pub fn take(&mut self) -> Table<Entry> {
-        self.finish_slow_save();
+        self.finish_incremental_save();
         self.expires = 0;
         if let Some(extras) = &mut self.extras {
             extras.expiring = None;
@@ -350,7 +350,7 @@ impl SlotData {
 
     /// Like [`SlotData::take`], but returns `None` if a snapshot still needs some of the keys, and has taken them over.
     pub(crate) fn flush(&mut self) -> Option<Table<Entry>> {
-        match self.take_slow_save() {
+        match self.take_incremental_save() {
             Some(save) => save.hand_over(self.take()),
             None => Some(self.take()),
         }
@@ -359,19 +359,19 @@ impl SlotData {
     /// Like [`SlotData::swap_entries`], for slots of the same keyspace. The state of a running snapshot moves with the
     /// keys.
     pub(crate) fn swap_within_keyspace(&mut self, other: &mut SlotData) {
-        let (own_save, other_save) = (self.take_slow_save(), other.take_slow_save());
+        let (single_slot_save, other_save) = (self.take_incremental_save(), other.take_incremental_save());
         self.swap_entries(other);
-        for (data, save) in [(self, other_save), (other, own_save)] {
+        for (data, save) in [(self, other_save), (other, single_slot_save)] {
             if let Some(save) = save {
-            data.start_slow_save(save);
+            data.start_incremental_save(save);
             }
         }
     }
 
     /// Swaps the keys of two slots. Side tables are not swapped.
     pub fn swap_entries(&mut self, other: &mut SlotData) {
-        self.finish_slow_save();
-        other.finish_slow_save();
+        self.finish_incremental_save();
+        other.finish_incremental_save();
         mem::swap(&mut self.table, &mut other.table);
         mem::swap(&mut self.expires, &mut other.expires);
         if self.extras.is_some() || other.extras.is_some() {
@@ -483,65 +483,65 @@ fn module_of(value: &NewValue<'_>) -> Option<Module> {
 }
 
 #[inline]
-fn note_module(extras: &mut Option<Box<Extras>>, module: Option<Module>) {
+fn note_module(extras: &mut Option<Box<SlotExtras>>, module: Option<Module>) {
     if let Some(module) = module {
         extras.get_or_insert_default().modules.insert(module);
     }
 }
 
-/// Snapshots of slots that are saved in several steps ([`SlowSave`]).
+/// Snapshots of slots that are saved in several steps ([`IncrementalSave`]).
 impl SlotData {
-    /// The memory that a slot needs for a [`SlowSave`].
-    pub(crate) const SLOW_SAVE_BYTES: usize =
-        crate::types::allocated(size_of::<Extras>()) + crate::types::allocated(size_of::<SlowSave>());
+    /// The memory that a slot needs for a [`IncrementalSave`].
+    pub(crate) const INCREMENTAL_SAVE_BYTES: usize =
+        crate::types::allocated(size_of::<SlotExtras>()) + crate::types::allocated(size_of::<IncrementalSave>());
 
-    pub(crate) fn start_slow_save(&mut self, save: SlowSave) {
-        self.extras.get_or_insert_default().slow_save = Some(Box::new(save));
+    pub(crate) fn start_incremental_save(&mut self, save: IncrementalSave) {
+        self.extras.get_or_insert_default().incremental_save = Some(Box::new(save));
     }
 
-    pub(crate) fn take_slow_save(&mut self) -> Option<SlowSave> {
-        let save = self.extras.as_mut()?.slow_save.take()?;
+    pub(crate) fn take_incremental_save(&mut self) -> Option<IncrementalSave> {
+        let save = self.extras.as_mut()?.incremental_save.take()?;
         self.trim();
         Some(*save)
     }
 
     /// Saves more keys. Returns true if all are saved.
-    pub(crate) fn step_slow_save(&mut self, portion: Portion) -> bool {
-        let Some(save) = self.extras.as_mut().and_then(|extras| extras.slow_save.as_mut()) else {
+    pub(crate) fn step_incremental_save(&mut self, portion: StepLimit) -> bool {
+        let Some(save) = self.extras.as_mut().and_then(|extras| extras.incremental_save.as_mut()) else {
             return true;
         };
         let is_done = save.step(&self.table, portion);
         if is_done {
-            self.take_slow_save();
+            self.take_incremental_save();
         }
         is_done
     }
 
-    pub(crate) fn start_own_save(&mut self, save: SlowSave) {
-        self.extras.get_or_insert_default().own_save = Some(Box::new(save));
+    pub(crate) fn start_single_slot_save(&mut self, save: IncrementalSave) {
+        self.extras.get_or_insert_default().single_slot_save = Some(Box::new(save));
     }
 
-    /// Like [`SlotData::step_slow_save`], for the snapshot of this slot alone.
-    pub(crate) fn step_own_save(&mut self, portion: Portion) -> bool {
+    /// Like [`SlotData::step_incremental_save`], for the snapshot of this slot alone.
+    pub(crate) fn step_single_slot_save(&mut self, portion: StepLimit) -> bool {
         let Some(extras) = &mut self.extras else { return true };
-        extras.own_save.take_if(|save| save.step(&self.table, portion));
-        let is_done = extras.own_save.is_none();
+        extras.single_slot_save.take_if(|save| save.step(&self.table, portion));
+        let is_done = extras.single_slot_save.is_none();
         self.trim();
         is_done
     }
 
     #[inline]
-    fn finish_slow_save(&mut self) {
+    fn finish_incremental_save(&mut self) {
         if self.extras.is_some() {
-            self.step_slow_save(EVERYTHING);
-            self.step_own_save(EVERYTHING);
+            self.step_incremental_save(EVERYTHING);
+            self.step_single_slot_save(EVERYTHING);
         }
     }
 
     /// Must be called before each change, insertion or deletion of a key.
     #[inline]
     fn before_change(&mut self, hash: u64, key: &[u8], change: Change) {
-        if self.extras.as_ref().is_some_and(|extras| extras.slow_save.is_some() || extras.own_save.is_some())
+        if self.extras.as_ref().is_some_and(|extras| extras.incremental_save.is_some() || extras.single_slot_save.is_some())
         {
             self.save_before_change(hash, key, change);
         }
@@ -550,7 +550,7 @@ impl SlotData {
     #[cold]
     fn save_before_change(&mut self, hash: u64, key: &[u8], change: Change) {
         let Some(extras) = &mut self.extras else { return };
-        for save in [&mut extras.slow_save, &mut extras.own_save] {
+        for save in [&mut extras.incremental_save, &mut extras.single_slot_save] {
             save.take_if(|save| save.before_change(&self.table, hash, key, change));
         }
         self.trim();
@@ -563,10 +563,10 @@ impl SlotData {
     pub(crate) fn defragment_table(
         &mut self,
         left: usize,
-        mover: &mut Mover,
-        visit: impl FnMut(&mut Entry, &mut Mover),
+        defragmenter: &mut Defragmenter,
+        visit: impl FnMut(&mut Entry, &mut Defragmenter),
     ) -> usize {
-        self.table.defragment(left, mover, visit)
+        self.table.defragment(left, defragmenter, visit)
     }
 
     pub(crate) fn entry_to_move(&mut self, key: &[u8]) -> Option<&mut Entry> {
@@ -574,15 +574,15 @@ impl SlotData {
     }
 
     /// Defragments the slot's auxiliary indexes. Returns where to resume if the budget ran out.
-    pub(crate) fn defragment_extras(&mut self, from: Bookmark, mover: &mut Mover) -> Option<Bookmark> {
-        let Extras { side, timed, streams, .. } = mover.boxed(self.extras.as_mut()?);
+    pub(crate) fn defragment_extras(&mut self, from: ResumePoint, defragmenter: &mut Defragmenter) -> Option<ResumePoint> {
+        let SlotExtras { side, timed, streams, .. } = defragmenter.boxed(self.extras.as_mut()?);
         if let Some(side) = side {
-            mover.boxed(side);
+            defragmenter.boxed(side);
         }
-        let stopped_at = mover.value(from, |mover| timed.defragment(mover));
+        let stopped_at = defragmenter.value(from, |defragmenter| timed.defragment(defragmenter));
         if stopped_at.is_none() {
             let len = streams.len();
-            mover.tree(streams, len, |keys, is_sparse| keys.iter().any(|key| is_name_sparse(key, is_sparse)));
+            defragmenter.tree(streams, len, |keys, is_sparse| keys.iter().any(|key| is_name_sparse(key, is_sparse)));
         }
         stopped_at
     }
@@ -592,7 +592,7 @@ impl SlotData {
 pub struct EntryMut<'a> {
     entry: &'a mut Entry,
     expires: &'a mut u32,
-    extras: &'a mut Option<Box<Extras>>,
+    extras: &'a mut Option<Box<SlotExtras>>,
 }
 
 impl<'a> EntryMut<'a> {

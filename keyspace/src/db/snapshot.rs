@@ -10,7 +10,7 @@
 //! ```
 //!
 //! Only tiny slots are saved in one step. Others are saved incrementally, in [`Table::scan`] order, so keys before the
-//! cursor are already saved. A command that changes a key after the cursor saves just that key, and leaves a [`Mark`]
+//! cursor are already saved. A command that changes a key after the cursor saves just that key, and leaves a [`ChangeMark`]
 //! for the walk. If only the expiry changes, the mark records the old expiry and the key is saved later. The scan order
 //! does not depend on the number of buckets, so the table can grow and shrink meanwhile.
 //!
@@ -32,16 +32,16 @@ use crate::table::{Item, Table, position};
 
 /// Limits how much one step saves. The step ends when either limit is reached.
 #[derive(Clone, Copy)]
-pub(crate) struct Portion {
+pub(crate) struct StepLimit {
     keys: usize,
     bytes: usize,
 }
 
-/// A slot is saved in one step if a copy of its keys needs no more memory than a [`SlowSave`].
-const SMALL_SLOT: Portion = Portion { keys: 16, bytes: SlotData::SLOW_SAVE_BYTES + Marks::BUCKET_BYTES };
+/// A slot is saved in one step if a copy of its keys needs no more memory than a [`IncrementalSave`].
+const SMALL_SLOT: StepLimit = StepLimit { keys: 16, bytes: SlotData::INCREMENTAL_SAVE_BYTES + ChangeMarks::BUCKET_BYTES };
 /// What the walk saves per step.
-const WALK_STEP: Portion = Portion { keys: 64, bytes: 32 * 1024 };
-pub(crate) const EVERYTHING: Portion = Portion { keys: usize::MAX, bytes: usize::MAX };
+const WALK_STEP: StepLimit = StepLimit { keys: 64, bytes: 32 * 1024 };
+pub(crate) const EVERYTHING: StepLimit = StepLimit { keys: usize::MAX, bytes: usize::MAX };
 
 /// Receives the keys of a snapshot, from the walk and from commands.
 pub trait SlotSaver: Send + Sync {
@@ -105,7 +105,7 @@ impl Keyspace {
 
     fn walk_db(&self, id: SnapshotId, db: &Db, pace: &mut impl FnMut() -> ControlFlow<()>) -> bool {
         let mut from = 0;
-        while let Some(slot) = db.keys_census().and_then(|census| census.next(from)) {
+        while let Some(slot) = db.key_counts().and_then(|key_counts| key_counts.next(from)) {
             while !self.walk_slot(id, db, slot) {
                 if pace().is_break() {
                     return false;
@@ -135,7 +135,7 @@ impl Keyspace {
     pub fn tidy_after_snapshot(&self) {
         for db in self.dbs() {
             for slot in self.used_slots(&[db.index()]) {
-                db.try_borrow(slot, SlotData::take_slow_save);
+                db.try_borrow(slot, SlotData::take_incremental_save);
             }
         }
     }
@@ -150,7 +150,7 @@ impl Keyspace {
             return true;
         }
         let mut guard = db.lock_write(slot);
-        guard.step_slow_save(WALK_STEP)
+        guard.step_incremental_save(WALK_STEP)
     }
 }
 
@@ -175,8 +175,8 @@ impl Keyspace {
             return None;
         }
         for mut guard in guards.into_iter().filter(|guard| !guard.is_empty()) {
-            let save = SlowSave::new(saver, guard.db_index(), slot);
-            guard.start_own_save(save);
+            let save = IncrementalSave::new(saver, guard.db_index(), slot);
+            guard.start_single_slot_save(save);
         }
         Some(moment)
     }
@@ -186,7 +186,7 @@ impl Keyspace {
         let mut used = self.dbs().iter().filter(|db| db.used_cell(slot).is_some());
         used.all(|db| {
             let mut guard = db.lock(slot);
-            let is_done = guard.step_own_save(WALK_STEP);
+            let is_done = guard.step_single_slot_save(WALK_STEP);
             guard.unlock_fairly();
             is_done
         })
@@ -212,7 +212,7 @@ impl Snapshots {
         if data.len() > SMALL_SLOT.keys
             || data.iter().map(Entry::memory_bytes).sum::<usize>() > SMALL_SLOT.bytes
         {
-            data.start_slow_save(SlowSave::new(&saver, db, slot));
+            data.start_incremental_save(IncrementalSave::new(&saver, db, slot));
         } else if !data.is_empty() {
             saver.save(db, slot, None, &mut data.iter());
         }
@@ -239,7 +239,7 @@ pub enum Change {
 /// Records that commands have changed the keys with a given hash before the walk reached them. Marks are indexed by
 /// hash instead of by key, so they have a small, fixed size.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Mark {
+enum ChangeMark {
     /// All keys with this hash are already saved, or were created after the snapshot began.
     Saved,
     /// Exactly one key has this hash, and it had this expiry when the snapshot began. Stored as bytes to avoid an
@@ -247,24 +247,24 @@ enum Mark {
     OldExpiry(Option<[u8; 8]>),
 }
 
-impl Item for ([u8; 8], Mark) {
+impl Item for ([u8; 8], ChangeMark) {
     fn key(&self) -> &[u8] {
         &self.0
     }
 }
 
 #[derive(Default)]
-struct Marks(Table<([u8; 8], Mark)>);
+struct ChangeMarks(Table<([u8; 8], ChangeMark)>);
 
-impl Marks {
+impl ChangeMarks {
     const BUCKET_BYTES: usize = 128;
 
-    fn get(&self, key_hash: u64) -> Option<Mark> {
+    fn get(&self, key_hash: u64) -> Option<ChangeMark> {
         let id = key_hash.to_ne_bytes();
         self.0.find(hash(&id), &id).map(|&(_, mark)| mark)
     }
 
-    fn set(&mut self, key_hash: u64, mark: Option<Mark>) {
+    fn set(&mut self, key_hash: u64, mark: Option<ChangeMark>) {
         let id = key_hash.to_ne_bytes();
         match mark {
             Some(mark) => self.0.replace(hash(&id), (id, mark)),
@@ -279,7 +279,7 @@ impl Marks {
 }
 
 /// The state of saving a slot in several steps.
-pub(crate) struct SlowSave {
+pub(crate) struct IncrementalSave {
     /// Can no longer be upgraded once the snapshot has ended.
     saver: Weak<dyn SlotSaver>,
     /// The database that had the keys when the snapshot began.
@@ -288,23 +288,23 @@ pub(crate) struct SlowSave {
     /// Keys before this position are saved. The order is that of [`Table::scan`].
     cursor: u64,
     /// Only for keys that exist, and are after the cursor.
-    marks: Marks,
+    marks: ChangeMarks,
 }
 
-impl SlowSave {
-    fn new(saver: &Arc<dyn SlotSaver>, db: usize, slot: Slot) -> SlowSave {
-        saver.note_bookkeeping(SlotData::SLOW_SAVE_BYTES as isize);
-        SlowSave { saver: Arc::downgrade(saver), db, slot, cursor: 0, marks: Marks::default() }
+impl IncrementalSave {
+    fn new(saver: &Arc<dyn SlotSaver>, db: usize, slot: Slot) -> IncrementalSave {
+        saver.note_bookkeeping(SlotData::INCREMENTAL_SAVE_BYTES as isize);
+        IncrementalSave { saver: Arc::downgrade(saver), db, slot, cursor: 0, marks: ChangeMarks::default() }
     }
 
-    fn set_mark(&mut self, saver: &dyn SlotSaver, key_hash: u64, mark: Option<Mark>) {
+    fn set_mark(&mut self, saver: &dyn SlotSaver, key_hash: u64, mark: Option<ChangeMark>) {
         let before_bytes = self.marks.memory_bytes();
         self.marks.set(key_hash, mark);
         saver.note_bookkeeping(self.marks.memory_bytes() as isize - before_bytes as isize);
     }
 
     /// Saves the next keys, up to about `portion` but at least one bucket. Returns true if all keys are saved.
-    pub(crate) fn step(&mut self, table: &Table<Entry>, portion: Portion) -> bool {
+    pub(crate) fn step(&mut self, table: &Table<Entry>, portion: StepLimit) -> bool {
         let Some(saver) = self.saver.upgrade() else { return true };
         let expected_keys = portion.keys.min(WALK_STEP.keys);
         table.prefetch_scan(self.cursor, expected_keys, Entry::prefetch_with_value);
@@ -336,11 +336,11 @@ impl SlowSave {
     }
 
     /// Saves a key as it was when the snapshot began, unless it is saved or new.
-    fn save_key(&self, saver: &dyn SlotSaver, entry: &Entry, mark: Option<Mark>, change: Option<Change>) {
+    fn save_key(&self, saver: &dyn SlotSaver, entry: &Entry, mark: Option<ChangeMark>, change: Option<Change>) {
         let old = match mark {
             None => entry,
-            Some(Mark::OldExpiry(at_ms)) => &entry.with(entry.key(), at_ms.map(i64::from_ne_bytes)),
-            Some(Mark::Saved) => return,
+            Some(ChangeMark::OldExpiry(at_ms)) => &entry.with(entry.key(), at_ms.map(i64::from_ne_bytes)),
+            Some(ChangeMark::Saved) => return,
         };
         saver.save(self.db, self.slot, change, &mut std::iter::once(old));
     }
@@ -359,7 +359,7 @@ impl SlowSave {
         }
         let (mark, entry) = (self.marks.get(key_hash), table.find(key_hash, key));
         let may_create = matches!(change, Change::InPlaceOrCreation | Change::Replacement);
-        if entry.is_none() && !may_create || mark == Some(Mark::Saved) && change != Change::Removal {
+        if entry.is_none() && !may_create || mark == Some(ChangeMark::Saved) && change != Change::Removal {
             return false;
         }
         let mut is_alone = true;
@@ -369,13 +369,13 @@ impl SlowSave {
         }
         let next = match entry {
             Some(entry) if is_alone && change == Change::Expiry => {
-                mark.or(Some(Mark::OldExpiry(entry.expire_at_ms().map(i64::to_ne_bytes))))
+                mark.or(Some(ChangeMark::OldExpiry(entry.expire_at_ms().map(i64::to_ne_bytes))))
             }
             Some(entry) => {
                 self.save_key(&*saver, entry, mark, Some(change));
-                (!is_alone || change != Change::Removal).then_some(Mark::Saved)
+                (!is_alone || change != Change::Removal).then_some(ChangeMark::Saved)
             }
-            None => Some(Mark::Saved),
+            None => Some(ChangeMark::Saved),
         };
         self.set_mark(&*saver, key_hash, next);
         // The walk skips empty slots, so finish the save here if the last key is being removed.
@@ -390,17 +390,17 @@ impl SlowSave {
     }
 }
 
-impl Drop for SlowSave {
+impl Drop for IncrementalSave {
     fn drop(&mut self) {
         if let Some(saver) = self.saver.upgrade() {
-            saver.note_bookkeeping(-((SlotData::SLOW_SAVE_BYTES + self.marks.memory_bytes()) as isize));
+            saver.note_bookkeeping(-((SlotData::INCREMENTAL_SAVE_BYTES + self.marks.memory_bytes()) as isize));
         }
     }
 }
 
 /// The keys of a slot that FLUSHDB has emptied before the snapshot has saved all of them.
 pub struct FlushedSlot {
-    save: SlowSave,
+    save: IncrementalSave,
     table: Table<Entry>,
 }
 

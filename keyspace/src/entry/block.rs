@@ -55,7 +55,7 @@ pub(super) struct Block(NonNull<u8>);
 const _: () = assert!(size_of::<Option<Block>>() == WORD_BYTES);
 const _: () = assert!(size_of::<Option<SharedObject>>() == WORD_BYTES);
 const _: () = assert!(size_of::<Header>() == WORD_BYTES);
-const _: () = assert!(Shape { flags: 0, key_len: 16, string_len: 32 }.size() == 56);
+const _: () = assert!(BlockLayout { flags: 0, key_len: 16, string_len: 32 }.size() == 56);
 
 // SAFETY: a block has one owner, and its contents, bytes and a `SharedObject`, are Send (asserted below).
 unsafe impl Send for Block {}
@@ -68,7 +68,7 @@ const _: () = {
 };
 
 /// The value in a block. `O` is an owned or borrowed object.
-pub(super) enum Stored<'a, O> {
+pub(super) enum StoredValue<'a, O> {
     /// Up to [`INLINE_MAX`] bytes stored after the key, with a 4-bit tag that identifies their encoding.
     String {
         bytes: &'a [u8],
@@ -83,7 +83,7 @@ pub(super) struct Parts<'a> {
     pub access: u32,
     pub expire_at_ms: Option<i64>,
     pub key: &'a [u8],
-    pub value: Stored<'a, &'a Option<SharedObject>>,
+    pub value: StoredValue<'a, &'a Option<SharedObject>>,
 }
 
 /// The fields of a block that can be modified without changing its layout.
@@ -105,11 +105,11 @@ impl Block {
     #[inline]
     pub(super) fn new(
         key: &[u8],
-        value: Stored<'_, SharedObject>,
+        value: StoredValue<'_, SharedObject>,
         expire_at_ms: Option<i64>,
         access: u32,
     ) -> Block {
-        let shape = Shape::of(key.len(), &value, expire_at_ms.is_some());
+        let shape = BlockLayout::of(key.len(), &value, expire_at_ms.is_some());
         let layout = shape.layout();
         // SAFETY: a block is at least a header long.
         let Some(memory) = NonNull::new(unsafe { alloc(layout) }) else { handle_alloc_error(layout) };
@@ -128,9 +128,9 @@ impl Block {
 
     /// Replaces the value and expiry. Allocates only if the block size or the key's offset changes.
     #[inline]
-    pub(super) fn replace(&mut self, value: Stored<'_, SharedObject>, expire_at_ms: Option<i64>) {
+    pub(super) fn replace(&mut self, value: StoredValue<'_, SharedObject>, expire_at_ms: Option<i64>) {
         let (old, access) = (self.shape(), self.parts().access);
-        let new = Shape::of(old.key_len, &value, expire_at_ms.is_some());
+        let new = BlockLayout::of(old.key_len, &value, expire_at_ms.is_some());
         if (new.size(), new.key_at()) != (old.size(), old.key_at()) {
             *self = Block::new(self.parts().key, value, expire_at_ms, access);
             return;
@@ -150,8 +150,8 @@ impl Block {
     #[inline(always)]
     unsafe fn write(
         &mut self,
-        shape: Shape,
-        value: Stored<'_, SharedObject>,
+        shape: BlockLayout,
+        value: StoredValue<'_, SharedObject>,
         expire_at_ms: Option<i64>,
         access: u32,
     ) {
@@ -165,11 +165,11 @@ impl Block {
                 self.at::<i64>(shape.expire_at()).write(at_ms);
             }
             match value {
-                Stored::String { bytes, .. } => {
+                StoredValue::String { bytes, .. } => {
                     ptr::copy_nonoverlapping(bytes.as_ptr(), self.at(shape.string_at()), bytes.len());
                 }
-                Stored::Int(n) => self.at::<i64>(shape.word_at()).write(n),
-                Stored::Object(object) => {
+                StoredValue::Int(n) => self.at::<i64>(shape.word_at()).write(n),
+                StoredValue::Object(object) => {
                     self.at::<Option<SharedObject>>(shape.word_at()).write(Some(object))
                 }
             }
@@ -183,12 +183,12 @@ impl Block {
         // borrowed.
         unsafe {
             let value = if shape.has(OBJECT) {
-                Stored::Object(&*self.at(shape.word_at()))
+                StoredValue::Object(&*self.at(shape.word_at()))
             } else if shape.has(WORD) {
-                Stored::Int(*self.at(shape.word_at()))
+                StoredValue::Int(*self.at(shape.word_at()))
             } else {
                 let bytes = slice::from_raw_parts(self.at(shape.string_at()), shape.string_len);
-                Stored::String { bytes, tag: shape.flags >> TAG_SHIFT }
+                StoredValue::String { bytes, tag: shape.flags >> TAG_SHIFT }
             };
             Parts {
                 access: (*self.at::<Header>(0)).access(),
@@ -222,7 +222,7 @@ impl Block {
     fn release_string(&self) {
         #[inline(never)]
         fn release(block: &Block) {
-            if let Parts { key, value: Stored::String { bytes, .. }, .. } = block.parts() {
+            if let Parts { key, value: StoredValue::String { bytes, .. }, .. } = block.parts() {
                 let string = Compressed(bytes);
                 string.release(super::saved_inline_bytes(string, key.len(), block.has_expiry()));
             }
@@ -249,14 +249,14 @@ impl Block {
     }
 
     #[inline(always)]
-    fn shape(&self) -> Shape {
+    fn shape(&self) -> BlockLayout {
         // SAFETY: every block begins with an aligned header. If `WIDE` is set, the key length follows it.
         let (header, key_len) = unsafe {
             let header = *self.at::<Header>(0);
             let narrow = (header.lengths >> KEY_SHIFT) as usize;
             (header, if header.flags & WIDE == 0 { narrow } else { *self.at(WORD_BYTES) })
         };
-        Shape { flags: header.flags, key_len, string_len: header.lengths as usize & INLINE_MAX }
+        BlockLayout { flags: header.flags, key_len, string_len: header.lengths as usize & INLINE_MAX }
     }
 
     #[inline(always)]
@@ -302,24 +302,24 @@ impl Header {
 
 /// The properties that determine the layout and size of a block.
 #[derive(Clone, Copy)]
-struct Shape {
+struct BlockLayout {
     flags: u8,
     key_len: usize,
     string_len: usize,
 }
 
-impl Shape {
+impl BlockLayout {
     #[inline]
-    fn of(key_len: usize, value: &Stored<'_, SharedObject>, expires: bool) -> Shape {
+    fn of(key_len: usize, value: &StoredValue<'_, SharedObject>, expires: bool) -> BlockLayout {
         let (value_flags, string_len) = match value {
-            Stored::String { bytes, tag } => (tag << TAG_SHIFT, bytes.len()),
-            Stored::Int(_) => (WORD, 0),
-            Stored::Object(_) => (WORD | OBJECT, 0),
+            StoredValue::String { bytes, tag } => (tag << TAG_SHIFT, bytes.len()),
+            StoredValue::Int(_) => (WORD, 0),
+            StoredValue::Object(_) => (WORD | OBJECT, 0),
         };
         assert!(string_len <= INLINE_MAX, "a longer string is an object");
         let expires = if expires { EXPIRES } else { 0 };
         let wide = if key_len >= WIDE_KEY { WIDE } else { 0 };
-        Shape { flags: value_flags | expires | wide, key_len, string_len }
+        BlockLayout { flags: value_flags | expires | wide, key_len, string_len }
     }
 
     #[inline(always)]

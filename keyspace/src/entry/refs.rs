@@ -7,23 +7,23 @@ use std::mem;
 use std::ops::{Deref, DerefMut};
 
 /// A reference to an object or a collection.
-pub struct Ref<'a, T>(Place<'a, T>);
+pub struct Ref<'a, T>(RefInner<'a, T>);
 
-enum Place<'a, T> {
+enum RefInner<'a, T> {
     Outside(&'a T),
     /// A copy of a small collection that is stored in its entry.
-    Copied(T),
+    InlineCopy(T),
 }
 
 impl<'a, T> Ref<'a, T> {
     #[inline]
     pub fn outside(value: &'a T) -> Self {
-        Ref(Place::Outside(value))
+        Ref(RefInner::Outside(value))
     }
 
     #[inline]
     pub(super) fn copied(value: T) -> Self {
-        Ref(Place::Copied(value))
+        Ref(RefInner::InlineCopy(value))
     }
 }
 
@@ -32,8 +32,8 @@ impl<'a> Ref<'a, Object> {
     #[inline]
     pub fn typed<T: TypedValue>(self) -> Option<Ref<'a, T>> {
         match self.0 {
-            Place::Outside(object) => T::from_object(object).map(Ref::outside),
-            Place::Copied(object) => T::take_object(object).map(Ref::copied),
+            RefInner::Outside(object) => T::from_object(object).map(Ref::outside),
+            RefInner::InlineCopy(object) => T::take_object(object).map(Ref::copied),
         }
     }
 }
@@ -44,8 +44,8 @@ impl<T> Deref for Ref<'_, T> {
     #[inline]
     fn deref(&self) -> &T {
         match &self.0 {
-            Place::Outside(value) => value,
-            Place::Copied(value) => value,
+            RefInner::Outside(value) => value,
+            RefInner::InlineCopy(value) => value,
         }
     }
 }
@@ -58,14 +58,14 @@ impl<T: fmt::Debug> fmt::Debug for Ref<'_, T> {
 
 /// A mutable reference to a collection. If the collection is stored in its entry, this is a copy, which
 /// is written back when the reference is dropped.
-pub struct RefMut<'a, T: TypedValue>(PlaceMut<'a, T>);
+pub struct RefMut<'a, T: TypedValue>(RefMutInner<'a, T>);
 
-enum PlaceMut<'a, T: TypedValue> {
+enum RefMutInner<'a, T: TypedValue> {
     Outside(&'a mut T),
-    Copied(Copied<'a, T>),
+    InlineCopy(InlineCopy<'a, T>),
 }
 
-struct Copied<'a, T: TypedValue> {
+struct InlineCopy<'a, T: TypedValue> {
     entry: &'a mut Entry,
     value: T,
     is_changed: bool,
@@ -74,12 +74,12 @@ struct Copied<'a, T: TypedValue> {
 impl<'a, T: TypedValue> RefMut<'a, T> {
     #[inline]
     pub(super) fn outside(value: &'a mut T) -> Self {
-        RefMut(PlaceMut::Outside(value))
+        RefMut(RefMutInner::Outside(value))
     }
 
     #[inline]
     pub(super) fn copied(entry: &'a mut Entry, value: T) -> Self {
-        RefMut(PlaceMut::Copied(Copied { entry, value, is_changed: false }))
+        RefMut(RefMutInner::InlineCopy(InlineCopy { entry, value, is_changed: false }))
     }
 }
 
@@ -89,8 +89,8 @@ impl<T: TypedValue> Deref for RefMut<'_, T> {
     #[inline]
     fn deref(&self) -> &T {
         match &self.0 {
-            PlaceMut::Outside(value) => value,
-            PlaceMut::Copied(copy) => &copy.value,
+            RefMutInner::Outside(value) => value,
+            RefMutInner::InlineCopy(copy) => &copy.value,
         }
     }
 }
@@ -99,8 +99,8 @@ impl<T: TypedValue> DerefMut for RefMut<'_, T> {
     #[inline]
     fn deref_mut(&mut self) -> &mut T {
         match &mut self.0 {
-            PlaceMut::Outside(value) => value,
-            PlaceMut::Copied(copy) => {
+            RefMutInner::Outside(value) => value,
+            RefMutInner::InlineCopy(copy) => {
                 copy.is_changed = true;
                 &mut copy.value
             }
@@ -108,7 +108,7 @@ impl<T: TypedValue> DerefMut for RefMut<'_, T> {
     }
 }
 
-impl<T: TypedValue> Drop for Copied<'_, T> {
+impl<T: TypedValue> Drop for InlineCopy<'_, T> {
     #[inline]
     fn drop(&mut self) {
         if self.is_changed {

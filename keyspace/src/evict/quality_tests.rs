@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use protocol::Slot;
 
-use super::{Evictor, Knobs, Policy};
-use crate::access::{LfuKnobs, lfu_with, lru};
+use super::{Evictor, EvictionConfig, Policy};
+use crate::access::{LfuConfig, lfu_with, lru};
 use crate::{Keyspace, NewValue, Partitions};
 
 const START_MS: i64 = 1_700_000_000_000;
@@ -33,7 +33,7 @@ impl Scenario {
         fn one_of<T: Copy>(rng: &mut fastrand::Rng, values: &[T]) -> T {
             values[rng.usize(..values.len())]
         }
-        let ranking = Policy::ALL.into_iter().filter(|policy| policy.goes_by_access());
+        let ranking = Policy::ALL.into_iter().filter(|policy| policy.uses_access_bits());
         Scenario {
             policy: one_of(rng, &Vec::from_iter(ranking.chain([Policy::VolatileTtl; 3]))),
             db_percents: one_of(rng, &[&[100][..], &[100], &[97, 3], &[5, 95], &[2, 70, 20, 8]]),
@@ -100,8 +100,8 @@ impl Cache for Balas<'_> {
     }
 
     fn evict(&mut self, now_ms: i64, rng: &mut fastrand::Rng) -> usize {
-        let lfu = LfuKnobs { decay_time_min: 0, ..LfuKnobs::default() };
-        let knobs = Knobs { policy: self.scenario.policy, lfu, ..Knobs::default() };
+        let lfu = LfuConfig { decay_time_min: 0, ..LfuConfig::default() };
+        let knobs = EvictionConfig { policy: self.scenario.policy, lfu, ..EvictionConfig::default() };
         let mut victim = self.evictor.pick(&self.keyspace, knobs, now_ms, rng, &|| false).unwrap();
         victim.slot.remove(&victim.key).unwrap();
         str::from_utf8(&victim.key).unwrap().rsplit(':').next().unwrap().parse().unwrap()

@@ -16,7 +16,7 @@ use std::ops::Range;
 use protocol::Slot;
 
 use super::NoVictim;
-use crate::census::Visible;
+use crate::key_counts::VisibleKeyCounts;
 use crate::db::Db;
 use crate::entry::Entry;
 
@@ -32,29 +32,29 @@ const JUMP: u64 = 0x9e37_79b9_7f4a_7c15;
 pub(super) struct Population<'k> {
     pub db: &'k Db,
     pub keys: usize,
-    census: Visible<'k>,
+    key_counts: VisibleKeyCounts<'k>,
     only_expiring: bool,
 }
 
 impl Population<'_> {
     /// Returns `None` if there are no such keys.
     pub(super) fn of(db: &Db, only_expiring: bool) -> Option<Population<'_>> {
-        let census = if only_expiring { db.visible_expires() } else { db.visible_keys() }?;
-        let keys = census.total();
-        (keys > 0).then_some(Population { db, keys, census, only_expiring })
+        let key_counts = if only_expiring { db.visible_expires() } else { db.visible_keys() }?;
+        let keys = key_counts.total();
+        (keys > 0).then_some(Population { db, keys, key_counts, only_expiring })
     }
 
     /// Returns the slots and in-slot ranks of `count` consecutive keys, starting at rank `skipped` and wrapping around
     /// at the end.
     fn places(self, skipped: usize, mut count: usize) -> impl Iterator<Item = (Slot, Range<usize>)> {
-        let mut next = self.census.place_of_key(skipped);
+        let mut next = self.key_counts.locate_key(skipped);
         std::iter::from_fn(move || {
             let (slot, first) = next.take()?;
             // Another thread may have removed keys meanwhile.
-            let len = self.census.count(slot).saturating_sub(first).clamp(1, count);
+            let len = self.key_counts.count(slot).saturating_sub(first).clamp(1, count);
             count -= len;
             if count > 0 {
-                next = self.census.next(slot.index() + 1).or_else(|| self.census.next(0)).zip(Some(0));
+                next = self.key_counts.next(slot.index() + 1).or_else(|| self.key_counts.next(0)).zip(Some(0));
             }
             Some((slot, first..first + len))
         })
@@ -62,15 +62,15 @@ impl Population<'_> {
 }
 
 /// The cursor of one database.
-pub(super) struct Sweep {
+pub(super) struct SampleCursor {
     /// The fraction of keys before the cursor, in units of 2^-64.
     position: u64,
 }
 
-impl Sweep {
+impl SampleCursor {
     /// Starts at a random position, so that different threads sample different keys.
-    pub(super) fn new(rng: &mut fastrand::Rng) -> Sweep {
-        Sweep { position: rng.u64(..) }
+    pub(super) fn new(rng: &mut fastrand::Rng) -> SampleCursor {
+        SampleCursor { position: rng.u64(..) }
     }
 
     /// Calls `visit` for about `wanted` keys, or for all if there are no more. For `gives_up`, see [`Db::lock_unless`].

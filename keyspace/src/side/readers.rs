@@ -7,7 +7,7 @@ use crate::thin::ThinBytes;
 
 /// The clients for each key, sorted by ID.
 #[derive(Default)]
-pub struct Readers {
+pub struct TrackingClients {
     by_key: Table<Box<TrackedKey>>,
     /// The number of (key, client) pairs.
     items: usize,
@@ -50,7 +50,7 @@ impl Clients {
     }
 }
 
-impl Readers {
+impl TrackingClients {
     pub fn is_empty(&self) -> bool {
         self.by_key.is_empty()
     }
@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn clients_that_come_and_go_do_not_lengthen_a_list() {
-        let (mut readers, mut checks) = (Readers::default(), 0);
+        let (mut readers, mut checks) = (TrackingClients::default(), 0);
         for client in 0..10_000 {
             readers.add(b"key", client, |clients| {
                 checks += clients.len();

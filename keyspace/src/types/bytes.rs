@@ -4,7 +4,7 @@
 //! same Rust types as for larger collections.
 
 use super::{grow_for, smaller_block, usable};
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use std::borrow::Cow;
 use std::ops::Deref;
 
@@ -73,9 +73,9 @@ impl Deref for PackBytes {
 }
 
 impl PackBytes {
-    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
+    pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         if let Cow::Owned(bytes) = &mut self.0 {
-            mover.vec(bytes);
+            defragmenter.vec(bytes);
         }
     }
 }

@@ -15,7 +15,7 @@
 
 use super::listpack::Element;
 use super::{allocated, copy_text, smaller_block, varint};
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use std::ops::Range;
 
 /// The header of an empty string. Smaller ones belong to integers.
@@ -391,8 +391,8 @@ fn integer(data: &[u8]) -> i64 {
 }
 
 impl Chunk {
-    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
-        mover.bytes(&mut self.bytes);
+    pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
+        defragmenter.bytes(&mut self.bytes);
     }
 }
 

@@ -3,9 +3,9 @@
 //! Used for the fields of a large hash, and for the hashes in a slot. Names are not stored: a deadline holds the low
 //! bits of the name's hash, which identify the bucket that contains the item.
 
-use super::ordered::Ordered;
+use super::ordered::OrderedMap;
 use crate::hash::hash;
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 
 /// When an item expires, and where it is. Several items can have the same deadline, though this is rare.
 ///
@@ -39,7 +39,7 @@ impl Deadline {
 }
 
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Deadlines(Ordered<Deadline>);
+pub(crate) struct Deadlines(OrderedMap<Deadline>);
 
 impl Deadlines {
     #[inline]
@@ -102,8 +102,8 @@ impl Deadlines {
         2 * self.0.node_count()
     }
 
-    /// See [`Ordered::defragment`].
-    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
-        self.0.defragment(mover);
+    /// See [`OrderedMap::defragment`].
+    pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
+        self.0.defragment(defragmenter);
     }
 }

@@ -15,7 +15,7 @@ use super::bytes::PackBytes;
 use super::chunk::{data_len, decode, element_len, header_of, write_data};
 use super::listpack::{self, Element, Listpack, MAX_SAFE_BYTES};
 use super::{allocated, varint};
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use std::array;
 use std::ops::Range;
 
@@ -24,29 +24,29 @@ const LISTPACK_EXTRA_BYTES: usize = 6;
 
 /// Records with `PARTS` parts. The first part is the key.
 #[derive(Clone, Debug)]
-pub struct Flat<const PARTS: usize> {
+pub struct FlatRecords<const PARTS: usize> {
     bytes: PackBytes,
 }
 
 /// The position of a record. Any modification invalidates it.
-pub(super) struct Place {
+pub(super) struct RecordPosition {
     /// The number of records before it.
     pub index: usize,
     bytes: Range<usize>,
 }
 
-impl<const PARTS: usize> Default for Flat<PARTS> {
+impl<const PARTS: usize> Default for FlatRecords<PARTS> {
     fn default() -> Self {
-        Flat { bytes: PackBytes::borrowed(&[0]) }
+        FlatRecords { bytes: PackBytes::borrowed(&[0]) }
     }
 }
 
 // ---- Conversions -----------------------------------------------------------------------------------------
 
-impl<const PARTS: usize> Flat<PARTS> {
-    /// Requires: the bytes are from [`Flat::pack_bytes`].
+impl<const PARTS: usize> FlatRecords<PARTS> {
+    /// Requires: the bytes are from [`FlatRecords::pack_bytes`].
     pub(super) fn from_valid(bytes: PackBytes) -> Self {
-        Flat { bytes }
+        FlatRecords { bytes }
     }
 
     pub(super) fn pack_bytes(&self) -> &PackBytes {
@@ -70,7 +70,7 @@ impl<const PARTS: usize> Flat<PARTS> {
         }
         let mut fitted = Vec::with_capacity(allocated(len));
         fitted.extend_from_slice(&bytes[..len]);
-        Flat { bytes: fitted.into() }
+        FlatRecords { bytes: fitted.into() }
     }
 
     /// See [`listpack::is_ambiguous`].
@@ -100,7 +100,7 @@ impl<const PARTS: usize> Flat<PARTS> {
 
 // ---- Reading ---------------------------------------------------------------------------------------------
 
-impl<const PARTS: usize> Flat<PARTS> {
+impl<const PARTS: usize> FlatRecords<PARTS> {
     /// Returns the number of records.
     #[inline]
     pub(super) fn len(&self) -> usize {
@@ -127,8 +127,8 @@ impl<const PARTS: usize> Flat<PARTS> {
         Iter(&self.bytes[self.place_of(Element::of(key))?.bytes]).next()
     }
 
-    /// Like [`Flat::find`], but also returns the record's position, for a subsequent change.
-    pub(super) fn locate(&self, key: &[u8]) -> Option<(Place, [Element<'_>; PARTS])> {
+    /// Like [`FlatRecords::find`], but also returns the record's position, for a subsequent change.
+    pub(super) fn locate(&self, key: &[u8]) -> Option<(RecordPosition, [Element<'_>; PARTS])> {
         let place = self.place_of(Element::of(key))?;
         Iter(&self.bytes[place.bytes.clone()]).next().map(|record| (place, record))
     }
@@ -148,7 +148,7 @@ impl<const PARTS: usize> Flat<PARTS> {
     }
 
     /// Returns where the record with this key is.
-    fn place_of(&self, key: Element<'_>) -> Option<Place> {
+    fn place_of(&self, key: Element<'_>) -> Option<RecordPosition> {
         let header = header_of(key);
         let key = match key {
             Element::Bytes(text) => text,
@@ -160,7 +160,7 @@ impl<const PARTS: usize> Flat<PARTS> {
             let (headers, data) = rest.next_encoded()?;
             // Similar keys mostly differ at the end, and this comparison needs no call of `memcmp`.
             if headers[0] == header && data[..key.len()].last() == key.last() && data.starts_with(key) {
-                return Some(Place { index, bytes: start..self.offset_of(&rest) });
+                return Some(RecordPosition { index, bytes: start..self.offset_of(&rest) });
             }
             index += 1;
         }
@@ -199,13 +199,13 @@ impl<'a, const PARTS: usize> Iterator for Iter<'a, PARTS> {
 
 // ---- Changes ---------------------------------------------------------------------------------------------
 
-impl<const PARTS: usize> Flat<PARTS> {
+impl<const PARTS: usize> FlatRecords<PARTS> {
     /// Appends a record, or replaces the one with the same key. Returns `true` if it was appended.
     pub(super) fn insert(&mut self, parts: [&[u8]; PARTS]) -> bool {
         self.insert_elements(parts.map(Element::of))
     }
 
-    /// Like [`Flat::insert`].
+    /// Like [`FlatRecords::insert`].
     ///
     /// Requires: integers are passed as [`Element::Int`].
     #[inline]
@@ -220,7 +220,7 @@ impl<const PARTS: usize> Flat<PARTS> {
 
     /// Requires: the key stays the same, and integers are passed as [`Element::Int`].
     #[inline]
-    pub(super) fn replace(&mut self, place: Place, record: [Element<'_>; PARTS]) {
+    pub(super) fn replace(&mut self, place: RecordPosition, record: [Element<'_>; PARTS]) {
         write_record(self.resize(place.bytes, record_len(record)), record);
     }
 
@@ -241,7 +241,7 @@ impl<const PARTS: usize> Flat<PARTS> {
     }
 
     #[inline]
-    pub(super) fn remove_at(&mut self, place: Place) {
+    pub(super) fn remove_at(&mut self, place: RecordPosition) {
         self.resize(place.bytes, 0);
         self.set_len(self.len() - 1);
         self.bytes.shrink_if_sparse(self.len());
@@ -315,9 +315,9 @@ fn write_varint(out: &mut [u8], number: u64) -> usize {
     len
 }
 
-impl<const PARTS: usize> Flat<PARTS> {
-    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
-        self.bytes.defragment(mover);
+impl<const PARTS: usize> FlatRecords<PARTS> {
+    pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
+        self.bytes.defragment(defragmenter);
     }
 }
 
@@ -340,7 +340,7 @@ mod tests {
             let mut rng = fastrand::Rng::with_seed(seed);
             // About half of them exist, so the count often changes between one byte and two.
             let names: Vec<_> = (0..450).map(|_| random_text(&mut rng)).collect();
-            let (mut flat, mut model) = (Flat::<2>::default(), Listpack::new());
+            let (mut flat, mut model) = (FlatRecords::<2>::default(), Listpack::new());
             for _ in 0..2000 {
                 let (name, value) = (&names[rng.usize(..names.len())], random_text(&mut rng));
                 let found = model.find(name, 2);
@@ -363,7 +363,7 @@ mod tests {
                     }
                 }
                 assert!(flat.to_listpack() == model, "seed {seed}");
-                assert!(Flat::<2>::from_listpack(&model).bytes == flat.bytes, "seed {seed}");
+                assert!(FlatRecords::<2>::from_listpack(&model).bytes == flat.bytes, "seed {seed}");
             }
         }
     }
@@ -372,7 +372,7 @@ mod tests {
     fn a_number_is_found_if_the_listpack_had_it_as_text() {
         let mut pack = Listpack::new();
         pack.push_back_element(Element::Bytes(b"12"));
-        assert!(Flat::<1>::from_listpack(&pack).contains(b"12"));
+        assert!(FlatRecords::<1>::from_listpack(&pack).contains(b"12"));
     }
 
     #[test]

@@ -7,7 +7,7 @@
 //! **Invariant:** the integers are in ascending order, without duplicates. The width grows when an integer
 //! needs it, and never shrinks.
 
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use crate::types::Corrupt;
 use crate::types::bytes::PackBytes;
 
@@ -211,8 +211,8 @@ fn read(bytes: &[u8]) -> i64 {
 }
 
 impl Intset {
-    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
-        self.bytes.defragment(mover);
+    pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
+        self.bytes.defragment(defragmenter);
     }
 }
 

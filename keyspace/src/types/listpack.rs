@@ -20,7 +20,7 @@
 //! **Invariant:** the bytes of a [`Listpack`] are valid. They were either written here, or checked
 //! completely.
 
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use crate::types::bytes::PackBytes;
 use crate::types::number::parse_i64;
 use crate::types::{Corrupt, copy_text};
@@ -897,8 +897,8 @@ fn with_long_backlens(bytes: &[u8]) -> Option<Vec<u8>> {
 }
 
 impl Listpack {
-    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
-        self.bytes.defragment(mover);
+    pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
+        self.bytes.defragment(defragmenter);
     }
 }
 

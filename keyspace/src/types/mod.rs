@@ -38,7 +38,7 @@ pub use crate::blocks::{
     LARGE_BYTES, LARGE_OFFSET, MAPPED_BYTES, allocated, counted, growing, is_mapped, usable,
 };
 pub use limits::Limits;
-pub use timed::Timed;
+pub use timed::ExpiringFields;
 
 use std::fmt;
 

@@ -6,7 +6,7 @@ pub use super::value_type::{TypedValue, ValueType};
 use super::bytes::PackBytes;
 use super::declare::value_types;
 use super::value_type::FromPack;
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use protocol::Module;
 use std::borrow::Cow;
 
@@ -69,8 +69,8 @@ impl Object {
         with_value!(self, value => value.free_effort())
     }
 
-    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
-        with_value!(self, value => value.defragment(mover))
+    pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
+        with_value!(self, value => value.defragment(defragmenter))
     }
 
     pub(crate) fn pack(&self) -> Option<(Packing, Cow<'_, [u8]>)> {

@@ -1,4 +1,4 @@
-//! `Ordered`: a copy-on-write sorted map for small items.
+//! `OrderedMap`: a copy-on-write sorted map for small items.
 //!
 //! ```text
 //!  branch   │ last key · number of items · Arc │ …      up to `WIDTH` children
@@ -9,7 +9,7 @@
 //! defragmentation can move one node at a time, and a key's rank is found without visiting the items before it. Nodes
 //! are sized to fit their items, so a half-full node wastes little memory.
 
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use crate::types::counted;
 use std::ops::RangeInclusive;
 use std::{mem, slice};
@@ -22,7 +22,7 @@ const MIN_GROWTH: usize = 2;
 
 /// **Invariant:** all leaves have the same depth, and only the root can be empty.
 #[derive(Clone, Debug)]
-pub(super) struct Ordered<K, V = ()> {
+pub(super) struct OrderedMap<K, V = ()> {
     root: Node<K, V>,
     len: usize,
 }
@@ -49,7 +49,7 @@ enum IfPresent {
     Repeat,
 }
 
-enum Inserted<K, V> {
+enum InsertOutcome<K, V> {
     Replaced(V),
     Added,
     /// The node was full. This is its new right neighbor.
@@ -75,15 +75,15 @@ impl<K, V> Node<K, V> {
     }
 }
 
-impl<K, V> Default for Ordered<K, V> {
+impl<K, V> Default for OrderedMap<K, V> {
     fn default() -> Self {
-        Ordered { root: Node::default(), len: 0 }
+        OrderedMap { root: Node::default(), len: 0 }
     }
 }
 
 // ---- Reading ---------------------------------------------------------------------------------------------
 
-impl<K: Ord + Copy, V: Copy> Ordered<K, V> {
+impl<K: Ord + Copy, V: Copy> OrderedMap<K, V> {
     #[inline]
     pub(super) fn len(&self) -> usize {
         self.len
@@ -203,7 +203,7 @@ fn child_with_rank<K, V>(children: &[Child<K, V>], rank: &mut usize) -> Option<u
 
 /// An iterator over items, in the order of their keys.
 pub(super) struct Iter<'a, K, V> {
-    map: &'a Ordered<K, V>,
+    map: &'a OrderedMap<K, V>,
     leaf: slice::Iter<'a, (K, V)>,
     /// The rank of the first item after `leaf`.
     next_rank: usize,
@@ -223,7 +223,7 @@ impl<'a, K: Ord + Copy, V: Copy> Iterator for Iter<'a, K, V> {
 
 // ---- Changes ---------------------------------------------------------------------------------------------
 
-impl<K: Ord + Copy, V: Copy> Ordered<K, V> {
+impl<K: Ord + Copy, V: Copy> OrderedMap<K, V> {
     /// Builds a map from items that are already sorted by key.
     pub(super) fn from_sorted(items: &[(K, V)]) -> Self {
         let mut level: Vec<_> = items.chunks(WIDTH).map(|items| Node::Leaf(items.to_vec())).collect();
@@ -231,7 +231,7 @@ impl<K: Ord + Copy, V: Copy> Ordered<K, V> {
             let children: Vec<_> = level.into_iter().map(Child::of).collect();
             level = children.chunks(WIDTH).map(|children| Node::Branch(children.to_vec())).collect();
         }
-        Ordered { root: level.pop().unwrap_or_default(), len: items.len() }
+        OrderedMap { root: level.pop().unwrap_or_default(), len: items.len() }
     }
 
     /// Sets the value of a key. Returns the value that it replaces.
@@ -246,9 +246,9 @@ impl<K: Ord + Copy, V: Copy> Ordered<K, V> {
 
     fn put(&mut self, item: (K, V), if_present: IfPresent) -> Option<V> {
         match self.root.insert(item, if_present) {
-            Inserted::Replaced(old) => return Some(old),
-            Inserted::Added => {}
-            Inserted::Split(mut right) => {
+            InsertOutcome::Replaced(old) => return Some(old),
+            InsertOutcome::Added => {}
+            InsertOutcome::Split(mut right) => {
                 // In a small map, one leaf's spare capacity would be a large share of the total memory.
                 if let Node::Leaf(items) = &mut right {
                     items.shrink_to_fit();
@@ -314,14 +314,14 @@ impl<K: Ord + Copy, V: Copy> Node<K, V> {
         }
     }
 
-    fn insert(&mut self, item: (K, V), if_present: IfPresent) -> Inserted<K, V> {
+    fn insert(&mut self, item: (K, V), if_present: IfPresent) -> InsertOutcome<K, V> {
         let right = match self {
             Node::Leaf(items) => {
                 let place = place_for(items, item.0);
                 if if_present == IfPresent::Replace
                     && let Some(present) = items.get_mut(place).filter(|present| present.0 == item.0)
                 {
-                    return Inserted::Replaced(mem::replace(&mut present.1, item.1));
+                    return InsertOutcome::Replaced(mem::replace(&mut present.1, item.1));
                 }
                 insert_or_split(items, place, item).map(Node::Leaf)
             }
@@ -329,16 +329,16 @@ impl<K: Ord + Copy, V: Copy> Node<K, V> {
                 let index = child_for(children, item.0).min(children.len() - 1);
                 let child = &mut children[index];
                 let right = match Arc::make_mut(&mut child.node).insert(item, if_present) {
-                    Inserted::Replaced(old) => return Inserted::Replaced(old),
-                    Inserted::Added => None,
-                    Inserted::Split(right) => Some(Child::of(right)),
+                    InsertOutcome::Replaced(old) => return InsertOutcome::Replaced(old),
+                    InsertOutcome::Added => None,
+                    InsertOutcome::Split(right) => Some(Child::of(right)),
                 };
                 child.len = child.len + 1 - right.as_ref().map_or(0, |right| right.len);
                 child.update_last();
                 right.and_then(|right| insert_or_split(children, index + 1, right)).map(Node::Branch)
             }
         };
-        right.map_or(Inserted::Added, Inserted::Split)
+        right.map_or(InsertOutcome::Added, InsertOutcome::Split)
     }
 
     fn remove(&mut self, key: K) -> Option<V> {
@@ -423,34 +423,34 @@ fn append_exactly<T>(node: &mut Vec<T>, more: Vec<T>) {
 
 // ---- Defragmentation -------------------------------------------------------------------------------------
 
-impl<K: Ord + Copy, V: Copy> Ordered<K, V> {
-    /// Moves the nodes, as one [part](Mover::part) of a value.
-    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
-        mover.part(|mover, at| self.defragment_leaf(mover, at as usize).map(|next| next as u128));
+impl<K: Ord + Copy, V: Copy> OrderedMap<K, V> {
+    /// Moves the nodes, as one [part](Defragmenter::part) of a value.
+    pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
+        defragmenter.part(|defragmenter, at| self.defragment_leaf(defragmenter, at as usize).map(|next| next as u128));
     }
 
     /// Moves the leaf that contains a rank, and the branches that begin with this leaf. Returns the rank to continue with.
-    pub(crate) fn defragment_leaf(&mut self, mover: &mut Mover, rank: usize) -> Option<usize> {
-        Some(rank + self.root.defragment(mover, rank)?).filter(|&next| next < self.len)
+    pub(crate) fn defragment_leaf(&mut self, defragmenter: &mut Defragmenter, rank: usize) -> Option<usize> {
+        Some(rank + self.root.defragment(defragmenter, rank)?).filter(|&next| next < self.len)
     }
 }
 
 impl<K, V> Node<K, V> {
     /// Defragments the leaf that contains `rank`. Returns how many items to advance by.
-    fn defragment(&mut self, mover: &mut Mover, mut rank: usize) -> Option<usize> {
+    fn defragment(&mut self, defragmenter: &mut Defragmenter, mut rank: usize) -> Option<usize> {
         match self {
             Node::Leaf(items) => {
-                mover.vec(items);
+                defragmenter.vec(items);
                 items.len().checked_sub(rank).filter(|&rest| rest > 0)
             }
             Node::Branch(children) => {
                 if rank == 0 {
-                    mover.vec(children);
+                    defragmenter.vec(children);
                 }
                 let index = child_with_rank(children, &mut rank)?;
                 let Child { len, node, .. } = &mut children[index];
-                match if rank == 0 { mover.shared(node) } else { Arc::get_mut(node) } {
-                    Some(node) => node.defragment(mover, rank),
+                match if rank == 0 { defragmenter.shared(node) } else { Arc::get_mut(node) } {
+                    Some(node) => node.defragment(defragmenter, rank),
                     None => Some(*len - rank),
                 }
             }

@@ -1,12 +1,12 @@
 use super::*;
-use crate::mover::Bookmark;
+use crate::defragmenter::ResumePoint;
 use std::collections::BTreeMap;
 
-fn addresses(map: &Ordered<u32, u32>) -> Vec<*const u32> {
+fn addresses(map: &OrderedMap<u32, u32>) -> Vec<*const u32> {
     map.iter().map(|(_, value)| std::ptr::from_ref(value)).collect()
 }
 
-fn moved(before: &[*const u32], map: &Ordered<u32, u32>) -> usize {
+fn moved(before: &[*const u32], map: &OrderedMap<u32, u32>) -> usize {
     before.iter().zip(addresses(map)).filter(|(old, new)| **old != *new).count()
 }
 
@@ -14,7 +14,7 @@ fn moved(before: &[*const u32], map: &Ordered<u32, u32>) -> usize {
 fn behaves_like_a_sorted_map_and_clones_keep_their_items() {
     const SEED: u64 = 11;
     let mut rng = fastrand::Rng::with_seed(SEED);
-    let (mut map, mut model, mut clones) = (Ordered::default(), BTreeMap::new(), Vec::new());
+    let (mut map, mut model, mut clones) = (OrderedMap::default(), BTreeMap::new(), Vec::new());
     for round in 0..90_000u32 {
         // Random keys, then ascending ones, then mostly removals.
         let key = if (20_000..30_000).contains(&round) { round - 10_000 } else { rng.u32(..20_000) };
@@ -45,7 +45,7 @@ fn behaves_like_a_sorted_map_and_clones_keep_their_items() {
 
 #[test]
 fn equal_keys_are_counted_and_removed_one_by_one() {
-    let mut map = Ordered::default();
+    let mut map = OrderedMap::default();
     (0..3_000).for_each(|number| map.add(number % 3, ()));
     assert_eq!([0, 1, 2, 3].map(|key| map.rank(key)), [0, 1_000, 2_000, 3_000]);
     assert_eq!(std::iter::from_fn(|| map.remove(1)).count(), 1_000);
@@ -54,7 +54,7 @@ fn equal_keys_are_counted_and_removed_one_by_one() {
 
 #[test]
 fn a_change_copies_only_its_leaf() {
-    let mut map = Ordered::<u32, u32>::from_sorted(&Vec::from_iter((0..10_000).map(|key| (key, key))));
+    let mut map = OrderedMap::<u32, u32>::from_sorted(&Vec::from_iter((0..10_000).map(|key| (key, key))));
     let clone = map.clone();
     map.insert(5_000, 0);
     assert_eq!(moved(&addresses(&clone), &map), WIDTH);
@@ -62,11 +62,11 @@ fn a_change_copies_only_its_leaf() {
 
 #[test]
 fn defragmentation_moves_in_steps_what_no_clone_shares() {
-    let mut map = Ordered::<u32, u32>::from_sorted(&Vec::from_iter((0..10_000).map(|key| (key, key))));
-    let pass = |map: &mut Ordered<u32, u32>| {
-        let (before, mut from, mut steps) = (addresses(map), Some(Bookmark::default()), 0);
+    let mut map = OrderedMap::<u32, u32>::from_sorted(&Vec::from_iter((0..10_000).map(|key| (key, key))));
+    let pass = |map: &mut OrderedMap<u32, u32>| {
+        let (before, mut from, mut steps) = (addresses(map), Some(ResumePoint::default()), 0);
         while let Some(bookmark) = from {
-            from = Mover::new(|_| true, 20).value(bookmark, |mover| map.defragment(mover));
+            from = Defragmenter::new(|_| true, 20).value(bookmark, |defragmenter| map.defragment(defragmenter));
             steps += 1;
         }
         (moved(&before, map), steps > 10)

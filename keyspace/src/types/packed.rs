@@ -22,7 +22,7 @@ pub(super) use builder::Builder;
 
 use crate::hash::hash;
 use crate::linear::{bucket_of, depth_of, reversed};
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use crate::prefetch::{CACHE_LINE, prefetch};
 use crate::thin::{SharedBytes, ThinBytes};
 use crate::types::segments::Segments;
@@ -47,7 +47,7 @@ type Bucket = Option<ThinBytes>;
 ///
 /// **Invariant:** `len` and `bytes` are the sums over all buckets. An empty bucket has no block.
 #[derive(Clone, Default, Debug)]
-pub(super) struct Packed<const PARTS: usize> {
+pub(super) struct PackedTable<const PARTS: usize> {
     buckets: Segments<Bucket, SEGMENT>,
     len: usize,
     /// The size of all blocks.
@@ -65,7 +65,7 @@ struct Block<'a> {
 
 /// The location of a record in its block.
 #[derive(Clone, Copy)]
-struct Found {
+struct RecordLocation {
     index: usize,
     start: usize,
     end: usize,
@@ -120,7 +120,7 @@ impl<'a> Block<'a> {
     }
 
     #[inline(always)]
-    fn find<const PARTS: usize>(self, tag: u8, key: &[u8]) -> Option<(Found, [&'a [u8]; PARTS])> {
+    fn find<const PARTS: usize>(self, tag: u8, key: &[u8]) -> Option<(RecordLocation, [&'a [u8]; PARTS])> {
         let (mut walked, mut start) = (0, 0);
         if !may_contain(self.tags, tag) {
             return None;
@@ -134,25 +134,25 @@ impl<'a> Block<'a> {
             }
             let (parts, len) = split_record::<PARTS>(&self.records[start..]);
             if parts[0] == key {
-                return Some((Found { index, start, end: start + len }, parts));
+                return Some((RecordLocation { index, start, end: start + len }, parts));
             }
         }
         None
     }
 
     fn with<const PARTS: usize>(self, tag: u8, parts: [&[u8]; PARTS]) -> ThinBytes {
-        let (count, lens) = (encode_len(self.tags.len() + 1), Lens::of(parts));
+        let (count, lens) = (encode_len(self.tags.len() + 1), EncodedLengths::of(parts));
         let head = [count.as_slice(), self.tags, &[tag], self.records, lens.as_slice()];
         join(&head, parts, &[])
     }
 
-    fn with_replaced<const PARTS: usize>(self, found: Found, parts: [&[u8]; PARTS]) -> ThinBytes {
-        let (count, lens) = (encode_len(self.tags.len()), Lens::of(parts));
+    fn with_replaced<const PARTS: usize>(self, found: RecordLocation, parts: [&[u8]; PARTS]) -> ThinBytes {
+        let (count, lens) = (encode_len(self.tags.len()), EncodedLengths::of(parts));
         let before = &self.records[..found.start];
         join(&[count.as_slice(), self.tags, before, lens.as_slice()], parts, &self.records[found.end..])
     }
 
-    fn without(self, found: Found) -> Bucket {
+    fn without(self, found: RecordLocation) -> Bucket {
         if self.tags.len() == 1 {
             return None;
         }
@@ -186,14 +186,14 @@ fn join<const PARTS: usize>(head: &[&[u8]], parts: [&[u8]; PARTS], tail: &[u8]) 
 // ---- Records ---------------------------------------------------------------------------------------------
 
 /// The lengths of a record's parts in LEB128.
-struct Lens {
+struct EncodedLengths {
     bytes: [u8; 20],
     used: usize,
 }
 
-impl Lens {
+impl EncodedLengths {
     fn of<const PARTS: usize>(parts: [&[u8]; PARTS]) -> Self {
-        let mut lens = Lens { bytes: [0; 20], used: 0 };
+        let mut lens = EncodedLengths { bytes: [0; 20], used: 0 };
         parts.iter().for_each(|part| lens.push(part.len()));
         lens
     }
@@ -210,8 +210,8 @@ impl Lens {
     }
 }
 
-fn encode_len(len: usize) -> Lens {
-    let mut lens = Lens { bytes: [0; 20], used: 0 };
+fn encode_len(len: usize) -> EncodedLengths {
+    let mut lens = EncodedLengths { bytes: [0; 20], used: 0 };
     lens.push(len);
     lens
 }
@@ -254,7 +254,7 @@ fn split_record<const PARTS: usize>(bytes: &[u8]) -> ([&[u8]; PARTS], usize) {
 
 // ---- The table -------------------------------------------------------------------------------------------
 
-impl<const PARTS: usize> Packed<PARTS> {
+impl<const PARTS: usize> PackedTable<PARTS> {
     pub(super) fn len(&self) -> usize {
         self.len
     }
@@ -382,7 +382,7 @@ impl<const PARTS: usize> Packed<PARTS> {
         self.put(index, rest);
         self.len -= 1;
         if self.len == 0 {
-            *self = Packed::default();
+            *self = PackedTable::default();
             return true;
         }
         self.shrink();
@@ -423,7 +423,7 @@ impl<const PARTS: usize> Packed<PARTS> {
 
     /// Visits the records in a span.
     ///
-    /// Requires: the span does not extend beyond the one that [`Packed::span`] returns for its start.
+    /// Requires: the span does not extend beyond the one that [`PackedTable::span`] returns for its start.
     pub(super) fn scan_span(&self, Span { start, end }: Span, mut visit: impl FnMut([&[u8]; PARTS])) {
         if self.is_empty() {
             return;
@@ -523,7 +523,7 @@ impl<'a, const PARTS: usize> Iterator for Iter<'a, PARTS> {
 
 // ---- Buckets ---------------------------------------------------------------------------------------------
 
-impl<const PARTS: usize> Packed<PARTS> {
+impl<const PARTS: usize> PackedTable<PARTS> {
     fn bucket_count(&self) -> usize {
         self.buckets.len()
     }
@@ -603,11 +603,11 @@ impl<const PARTS: usize> Packed<PARTS> {
     }
 }
 
-impl<const PARTS: usize> Packed<PARTS> {
-    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
-        self.buckets.defragment(mover, |bucket, mover| {
+impl<const PARTS: usize> PackedTable<PARTS> {
+    pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
+        self.buckets.defragment(defragmenter, |bucket, defragmenter| {
             if let Some(block) = bucket {
-                block.defragment(mover);
+                block.defragment(defragmenter);
             }
         });
     }
@@ -618,7 +618,7 @@ mod tests {
     use super::*;
     use std::collections::{BTreeMap, BTreeSet};
 
-    fn check(table: &Packed<2>, model: &BTreeMap<Vec<u8>, Vec<u8>>) {
+    fn check(table: &PackedTable<2>, model: &BTreeMap<Vec<u8>, Vec<u8>>) {
         assert_eq!(table.len(), model.len());
         let held: BTreeMap<_, _> =
             table.iter().map(|[name, value]| (name.to_vec(), value.to_vec())).collect();
@@ -645,7 +645,7 @@ mod tests {
     #[test]
     fn behaves_like_a_map() {
         let mut rng = fastrand::Rng::with_seed(4);
-        let (mut table, mut model) = (Packed::<2>::default(), BTreeMap::new());
+        let (mut table, mut model) = (PackedTable::<2>::default(), BTreeMap::new());
         for round in 0..30_000 {
             let name = rng.u32(..3000).to_string().into_bytes();
             let growing = round < 12_000;
@@ -674,7 +674,7 @@ mod tests {
     fn a_built_table_is_like_one_with_inserted_records() {
         let mut rng = fastrand::Rng::with_seed(3);
         for len in [1, 16, 17, 500, 20_000] {
-            let (mut builder, mut inserted) = (Builder::<2>::default(), Packed::<2>::default());
+            let (mut builder, mut inserted) = (Builder::<2>::default(), PackedTable::<2>::default());
             let mut model = BTreeMap::new();
             // Two thirds of the records are duplicates.
             for _ in 0..3 * len {
@@ -696,7 +696,7 @@ mod tests {
     #[test]
     fn a_scan_visits_each_record_once_despite_changes() {
         let mut rng = fastrand::Rng::with_seed(8);
-        let mut table = Packed::<1>::default();
+        let mut table = PackedTable::<1>::default();
         let steady: BTreeSet<String> = (0..3000).map(|index| format!("s{index}")).collect();
         steady.iter().for_each(|member| assert!(table.insert([member.as_bytes()])));
         let (mut passing, mut seen, mut cursor, mut steps) = (Vec::new(), BTreeSet::new(), 0, 0);
@@ -724,7 +724,7 @@ mod tests {
 
     #[test]
     fn large_records_share_a_bucket_with_few_others() {
-        let mut table = Packed::<2>::default();
+        let mut table = PackedTable::<2>::default();
         for index in 0..100u32 {
             table.insert([&index.to_be_bytes(), &[b'v'; 10_000]]);
         }
@@ -750,7 +750,7 @@ mod tests {
 
     #[test]
     fn random_records_are_evenly_distributed() {
-        let mut table = Packed::<1>::default();
+        let mut table = PackedTable::<1>::default();
         for index in 0..1000 {
             table.insert([format!("m{index}").as_bytes()]);
         }
@@ -766,7 +766,7 @@ mod tests {
 
     #[test]
     fn a_bucket_that_moves_as_a_whole_stays_shared() {
-        let mut table = Packed::<1>::default();
+        let mut table = PackedTable::<1>::default();
         table.insert([&[b'x'; 100_000]]);
         let snapshot = table.clone();
         (0..4096).for_each(|_| table.split());

@@ -13,7 +13,7 @@
 //! All segments except the last are full, so items never move between segments. Without clones, the only overhead of a
 //! write is checking a reference count stored next to the segment's data pointer.
 
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use std::ops::Index;
 use triomphe::Arc;
 
@@ -143,25 +143,25 @@ impl<T, const SIZE: usize> Default for Segment<T, SIZE> {
 }
 
 impl<T, const SIZE: usize> Segments<T, SIZE> {
-    /// Moves the array, as one [part](Mover::part) of a value, and calls `visit` for the items that no clone shares.
-    pub(crate) fn defragment(&mut self, mover: &mut Mover, mut visit: impl FnMut(&mut T, &mut Mover)) {
-        mover.indices(self.len, |mover, index| {
+    /// Moves the array, as one [part](Defragmenter::part) of a value, and calls `visit` for the items that no clone shares.
+    pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter, mut visit: impl FnMut(&mut T, &mut Defragmenter)) {
+        defragmenter.indices(self.len, |defragmenter, index| {
             let is_first_item = index.is_multiple_of(SIZE);
             let items = match (index / SIZE).checked_sub(1) {
                 None => Some(&mut self.first),
                 Some(later) if is_first_item => {
-                    mover.shared(&mut self.rest[later]).map(|segment| &mut segment.0)
+                    defragmenter.shared(&mut self.rest[later]).map(|segment| &mut segment.0)
                 }
                 Some(later) => Arc::get_mut(&mut self.rest[later]).map(|segment| &mut segment.0),
             };
             if let Some(items) = items {
                 if is_first_item {
-                    mover.vec(items);
+                    defragmenter.vec(items);
                 }
-                visit(&mut items[index % SIZE], mover);
+                visit(&mut items[index % SIZE], defragmenter);
             }
             if index == 0 {
-                mover.vec(&mut self.rest);
+                defragmenter.vec(&mut self.rest);
             }
         });
     }

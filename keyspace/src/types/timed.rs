@@ -1,4 +1,4 @@
-//! `Timed`: hashes and sets, whose elements can expire. Both store such elements as hash fields, so in the expiry code
+//! `ExpiringFields`: hashes and sets, whose elements can expire. Both store such elements as hash fields, so in the expiry code
 //! "field" also means a set member.
 
 use super::Limits;
@@ -6,7 +6,7 @@ use super::hash::HashValue;
 use super::object::TypedValue;
 
 /// A collection with per-field expiry. These methods treat expired fields like any others.
-pub trait Timed: TypedValue {
+pub trait ExpiringFields: TypedValue {
     /// Returns the fields, if one of them has an expiry.
     fn timed_fields(&self) -> Option<&HashValue>;
 
@@ -22,7 +22,7 @@ pub trait Timed: TypedValue {
     fn remove_field(&mut self, name: &[u8]) -> bool;
 }
 
-impl Timed for HashValue {
+impl ExpiringFields for HashValue {
     #[inline]
     fn timed_fields(&self) -> Option<&HashValue> {
         self.expires().then_some(self)

@@ -2,7 +2,7 @@
 
 use super::bytes::PackBytes;
 use super::object::{Object, Packing, Type};
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use protocol::Module;
 use std::borrow::Cow;
 use std::fmt::Debug;
@@ -37,7 +37,7 @@ pub trait ValueType: Clone + Debug + Default {
     fn free_effort(&self) -> usize;
 
     /// Moves the blocks of the value out of sparse pages.
-    fn defragment(&mut self, mover: &mut Mover);
+    fn defragment(&mut self, defragmenter: &mut Defragmenter);
 
     /// Returns the encoding and bytes of a small value, for inline storage in its entry. A type that can return `Some`
     /// must also implement [`FromPack`].

@@ -1,6 +1,6 @@
 //! Encodes entries for an RDB file, and provides the string and length primitives that the [codecs](super::types) use.
 
-use keyspace::access::{LfuKnobs, lfu_counter, lru_idle_ms};
+use keyspace::access::{LfuConfig, lfu_counter, lru_idle_ms};
 use keyspace::listpack::{Backlens, Element, Listpack};
 use keyspace::table::Item;
 use keyspace::{Entry, ValueRef, with_value};
@@ -35,7 +35,7 @@ pub enum Access {
     /// The frequency counter, for LFU policies.
     Freq {
         now_ms: i64,
-        knobs: LfuKnobs,
+        knobs: LfuConfig,
     },
 }
 

@@ -1,6 +1,6 @@
 //! The content of a value, independent of its encoding.
 
-use keyspace::types::stream::{Entry, Group, StreamId, StreamMarks, StreamValue};
+use keyspace::types::stream::{Entry, Group, StreamId, StreamMetadata, StreamValue};
 use keyspace::{Object, ValueRef};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -21,7 +21,7 @@ pub(crate) enum Content {
 
 #[derive(PartialEq, Debug)]
 pub(crate) struct Stream {
-    marks: StreamMarks,
+    marks: StreamMetadata,
     entries: Vec<(StreamId, Pairs)>,
     groups: Vec<GroupContent>,
 }

@@ -4,7 +4,7 @@ use crate::Values;
 use crate::params::Settings;
 use crate::slot_metrics::SlotMetrics;
 use crate::types::{AppendFsync, Identity, PubsubDefault};
-use keyspace::access::LfuKnobs;
+use keyspace::access::LfuConfig;
 
 /// Defines `PARAMS` and `Settings`. After its description, a row has one of three forms:
 ///
@@ -104,8 +104,8 @@ impl Settings {
         self.appendonly && self.appendfsync == AppendFsync::Always
     }
 
-    pub fn lfu_knobs(&self) -> LfuKnobs {
-        LfuKnobs { log_factor: self.lfu_log_factor, decay_time_min: self.lfu_decay_minutes }
+    pub fn lfu_knobs(&self) -> LfuConfig {
+        LfuConfig { log_factor: self.lfu_log_factor, decay_time_min: self.lfu_decay_minutes }
     }
 
     /// Returns the port that identifies this server on its host: `port`, or `tls-port` if `port` is 0.

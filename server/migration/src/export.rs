@@ -18,7 +18,7 @@ use crate::writes::{PIECE_BYTES, PendingWrites};
 use cluster_bus::Stage;
 use disk::SlotSnapshots;
 use keyspace::Entry;
-use keyspace::compression::Totals;
+use keyspace::compression::CompressionTotals;
 use os::work_memory::QUEUED;
 use os::{clock, log};
 use persistence::aof::commands;
@@ -98,7 +98,7 @@ impl JobContext<'_> {
                 .sum()
         };
         let stored = measure(Entry::memory_bytes);
-        let size = if Totals::now().strings > 0 { measure(Entry::plain_memory_bytes) } else { stored };
+        let size = if CompressionTotals::now().strings > 0 { measure(Entry::plain_memory_bytes) } else { stored };
         let mut link = Link::open(self, &[b"ESTABLISH", b"SOURCE", self.job.source.as_bytes()])?;
         let indexes = self.data.indexes();
         let catalog_version = if indexes.is_any() { indexes.current().catalog.last_version() } else { 0 };

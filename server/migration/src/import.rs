@@ -241,7 +241,7 @@ impl Import<'_> {
             ));
             return Ok(());
         }
-        let wants_usage = self.task.settings().maxmemory_policy.goes_by_access();
+        let wants_usage = self.task.settings().maxmemory_policy.uses_access_bits();
         self.link.introduce(wants_usage.then_some(USAGE).as_slice())?;
         let refuses_writes = self.task.disk.saves().refuses_writes(&self.task.settings());
         if refuses_writes && self.link.peer.size.bytes > 0 {

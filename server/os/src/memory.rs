@@ -15,7 +15,7 @@ pub use spares::{keep_spare_blocks, recycling};
 
 use crate::work_memory::SEARCHES;
 use crossbeam_utils::CachePadded;
-use keyspace::defrag::InBlock;
+use keyspace::defrag::BlockContent;
 use keyspace::types::{self, LARGE_BYTES, LARGE_OFFSET};
 use mimalloc::{self as mi, PLAIN_ALIGN};
 use platform::server::{HUGE_PAGE_ADVICE, REMAP};
@@ -326,7 +326,7 @@ fn collect(purges: bool) {
 }
 
 /// Whether the block that contains `value` should be moved, because its page has much free memory.
-pub fn is_in_sparse_page(value: &dyn InBlock) -> bool {
+pub fn is_in_sparse_page(value: &dyn BlockContent) -> bool {
     // SAFETY: the value is not zero-sized, so the reference points into a live block.
     size_of_val(value) > 0 && unsafe { mi::balas_is_in_sparse_page(std::ptr::from_ref(value).cast()) }
 }

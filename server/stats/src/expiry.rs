@@ -1,6 +1,6 @@
 //! Active expiry statistics, for INFO.
 
-use keyspace::expire::Step;
+use keyspace::expire::ExpireStepStats;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -25,7 +25,7 @@ impl ExpirySample {
         self.expired
     }
 
-    pub fn add(&mut self, step: &Step) {
+    pub fn add(&mut self, step: &ExpireStepStats) {
         self.met += step.met;
         self.expired += step.expired;
         if step.met > step.expired {

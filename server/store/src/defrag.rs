@@ -8,7 +8,7 @@ use crate::memory_policy::{DefragAssist, DefragPace, URGENT_PERCENT};
 use config::Settings;
 use crossbeam_utils::CachePadded;
 use keyspace::Keyspace;
-use keyspace::defrag::{IsSparse, Pass, Progress, Tally};
+use keyspace::defrag::{IsSparse, DefragPass, PassStatus, DefragCounts};
 use os::{clock, memory};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -22,7 +22,7 @@ const MAX_STEP_BLOCKS: usize = 32;
 #[derive(Default)]
 pub struct Defrag {
     /// Locked during a step. A thread holding this lock may block only on `history`.
-    pass: Mutex<Option<Pass>>,
+    pass: Mutex<Option<DefragPass>>,
     /// 0 while no pass runs. Each command reads it.
     cpu_percent: CachePadded<AtomicU32>,
     help: Mutex<DefragAssist>,
@@ -34,7 +34,7 @@ pub struct Defrag {
 
 #[derive(Default)]
 struct History {
-    tally: Tally,
+    tally: DefragCounts,
     running_since: Option<Instant>,
     earlier_passes: Duration,
 }
@@ -44,7 +44,7 @@ struct History {
 pub struct DefragFigures {
     /// The share of a core that the running pass may use. 0 if there is none.
     pub cpu_percent: u32,
-    pub tally: Tally,
+    pub tally: DefragCounts,
     /// The duration of the running pass.
     pub current: Duration,
     /// The duration of all passes.
@@ -56,7 +56,7 @@ impl Defrag {
     pub fn run(&self, DefragPace { cpu_percent, help }: DefragPace, evicted_keys: u64) {
         *self.help.lock() = help;
         if self.cpu_percent() == 0 {
-            *self.pass.lock() = Some(Pass::default());
+            *self.pass.lock() = Some(DefragPass::default());
             self.history.lock().running_since = Some(clock::monotonic());
         }
         if self.cpu_percent() != cpu_percent {
@@ -81,12 +81,12 @@ impl Defrag {
     }
 
     /// Continues the pass for a short time.
-    pub fn step(&self, keyspace: &Keyspace, settings: &Settings) -> Progress {
+    pub fn step(&self, keyspace: &Keyspace, settings: &Settings) -> PassStatus {
         let is_sparse: IsSparse = if settings.defrag_always { |_| true } else { memory::is_in_sparse_page };
         let blocks = settings.defrag_step_blocks.min(MAX_STEP_BLOCKS);
-        let mut tally = Tally::default();
+        let mut tally = DefragCounts::default();
         let mut pass = self.pass.lock();
-        let Some(running) = &mut *pass else { return Progress::Complete };
+        let Some(running) = &mut *pass else { return PassStatus::Complete };
         let progress = running.step(keyspace, is_sparse, blocks, &mut tally);
         // A thread that waits gets the lock before the next step.
         parking_lot::MutexGuard::unlock_fair(pass);
@@ -113,7 +113,7 @@ impl Defrag {
         }
         clock::note_wait();
         let began = clock::monotonic();
-        while self.step(keyspace, settings) == Progress::Continues
+        while self.step(keyspace, settings) == PassStatus::Continues
             && self.debt.load(Relaxed) > MAX_DEBT
             && began.elapsed() < at_most
         {}

@@ -6,8 +6,8 @@ use crate::tracking::Invalidations;
 use crate::{MemoryLimitAction, Dataset, headroom, import_overshoot_bytes};
 use config::Settings;
 use crossbeam_utils::CachePadded;
-use keyspace::access::{self, LfuKnobs};
-use keyspace::evict::{Evictor, Knobs, NoVictim, Victim};
+use keyspace::access::{self, LfuConfig};
+use keyspace::evict::{Evictor, EvictionConfig, NoVictim, Victim};
 use lock_order::Level;
 use parking_lot::Mutex;
 use stats::latency::Event;
@@ -29,7 +29,7 @@ pub struct AccessClock {
 enum AccessMetric {
     LastUse,
     LastChange,
-    Frequency(LfuKnobs),
+    Frequency(LfuConfig),
 }
 
 impl AccessClock {
@@ -309,7 +309,7 @@ fn evict(
     changes: &mut Invalidations,
 ) -> EvictResult {
     let slice = time_slice(settings.maxmemory_eviction_tenacity);
-    let knobs = Knobs {
+    let knobs = EvictionConfig {
         policy: settings.maxmemory_policy,
         samples: settings.maxmemory_samples,
         lfu: settings.lfu_knobs(),

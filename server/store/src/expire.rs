@@ -7,7 +7,7 @@
 use crate::Dataset;
 use crate::budget::TimeBudget;
 use crate::effects::Effects;
-use keyspace::expire::{ExpireCycle, FieldCycle, Step, StreamCycle};
+use keyspace::expire::{ExpireCycle, FieldCycle, ExpireStepStats, StreamCycle};
 use keyspace::{Db, Entry, SlotGuard};
 use os::data_clock;
 use stats::ExpirySample;
@@ -72,7 +72,7 @@ fn run_while_useful(
     budget: &TimeBudget,
     effort: usize,
     is_enough: impl Fn(usize, usize) -> bool,
-    mut step: impl FnMut() -> Option<Step>,
+    mut step: impl FnMut() -> Option<ExpireStepStats>,
 ) -> CycleStopReason {
     let mut steps = 0;
     let mut met = 0;
@@ -94,12 +94,12 @@ fn run_while_useful(
 }
 
 /// Like [`run_while_useful`], for steps that scan all keys sequentially.
-pub(crate) fn continue_round(budget: &TimeBudget, effort: usize, step: impl FnMut() -> Option<Step>) -> CycleStopReason {
+pub(crate) fn continue_round(budget: &TimeBudget, effort: usize, step: impl FnMut() -> Option<ExpireStepStats>) -> CycleStopReason {
     run_while_useful(budget, effort, |_, met| met >= SAMPLE_KEYS, step)
 }
 
 /// Combines visits to sparse slots into one step, because each step has a fixed cost.
-fn join_visits(mut visit: impl FnMut() -> Option<Step>) -> Option<Step> {
+fn join_visits(mut visit: impl FnMut() -> Option<ExpireStepStats>) -> Option<ExpireStepStats> {
     let mut step = visit()?;
     for _ in 1..STEP {
         if step.met >= STEP || step.is_new_lap {

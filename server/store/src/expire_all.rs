@@ -45,9 +45,9 @@ impl Dataset {
     fn find_expired(&self, now_ms: i64) -> Queue {
         let mut queue = Queue::new();
         for db in self.keyspace.dbs() {
-            for census in [db.expires_census(), db.timed_census()].into_iter().flatten() {
+            for key_counts in [db.expiring_key_counts(), db.timed_key_counts()].into_iter().flatten() {
                 let mut next = 0;
-                while let Some(slot) = census.next(next) {
+                while let Some(slot) = key_counts.next(next) {
                     self.find_expired_in_slot(db, slot, now_ms, &mut queue);
                     next = slot.index() + 1;
                 }

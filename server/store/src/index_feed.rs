@@ -302,8 +302,8 @@ impl Dataset {
     ///
     /// Requires: no other thread scans, which [`Dataset::beside_commands`] ensures.
     fn scan_step(&self, index: &LiveIndex, now_ms: i64) {
-        let (census, mut position, mut visited) =
-            (self.keyspace.dbs()[0].keys_census(), *index.scan.lock(), 0);
+        let (key_counts, mut position, mut visited) =
+            (self.keyspace.dbs()[0].key_counts(), *index.scan.lock(), 0);
         let set = self.indexes.current();
         let start = position;
         let mut bytes = 0;
@@ -314,7 +314,7 @@ impl Dataset {
         while let Some(ScanPosition { slot: first, cursor }) =
             position.filter(|_| visited < STEP_KEYS && bytes < STEP_BYTES)
         {
-            let Some(slot) = census.and_then(|census| census.next(first)) else {
+            let Some(slot) = key_counts.and_then(|key_counts| key_counts.next(first)) else {
                 position = None;
                 break;
             };

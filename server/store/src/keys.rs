@@ -26,7 +26,7 @@ use config::Classes;
 use keyspace::object::TypedValue;
 use keyspace::table::Item;
 use keyspace::types::stream::StreamValue;
-use keyspace::{Entry, EntryMut, NewValue, Ref, RefMut, Replaced, SlotGuard, Type};
+use keyspace::{Entry, EntryMut, NewValue, Ref, RefMut, OldValue, SlotGuard, Type};
 use protocol::{ReplyError, Slot};
 use session::reader;
 
@@ -343,7 +343,7 @@ impl<'a> Keys<'a> {
         let slot = self.guards.of(self.data, self.is_exclusive.then_some(rules.writes), self.db, key);
         self.effects.note_write(self.data.is_observed(slot), self.db, key);
         let (mut entry, replaced) = slot.upsert(key, value, expire_at_ms);
-        if let Replaced::Nothing = replaced {
+        if let OldValue::Nothing = replaced {
             entry.set_access(self.uses.creation(key, rules));
             return self.event(Classes::NEW, "new", key);
         }
@@ -352,7 +352,7 @@ impl<'a> Keys<'a> {
             true => rules.access.created(),
             false => self.uses.write(key, entry.access(), rules, self.rng),
         });
-        if let Replaced::Object(object) = replaced {
+        if let OldValue::Object(object) = replaced {
             lazyfree::drop_object(object);
         }
     }

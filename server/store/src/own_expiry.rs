@@ -8,7 +8,7 @@ use crate::Dataset;
 use crate::budget::TimeBudget;
 use crate::effects::Effects;
 use crate::expire::{CycleStopReason, DbKey, STEP, ExpireResult, continue_round};
-use keyspace::expire::Step;
+use keyspace::expire::ExpireStepStats;
 use parking_lot::Mutex;
 use protocol::Slot;
 use std::collections::BTreeSet;
@@ -68,7 +68,7 @@ impl Dataset {
             let now_ms = self.batch_clocks.earliest(&self.gate, now_ms);
             let expired =
                 noted.iter().filter(|noted| self.expire_if_due(noted, now_ms, budget, &mut effects)).count();
-            Some(Step { met: noted.len(), expired, is_new_lap: last.is_none(), ..Step::default() })
+            Some(ExpireStepStats { met: noted.len(), expired, is_new_lap: last.is_none(), ..ExpireStepStats::default() })
         });
         ExpireResult { expired_keys: effects.expired, is_behind: end == CycleStopReason::Behind }
     }

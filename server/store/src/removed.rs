@@ -7,7 +7,7 @@ use crate::effects::{ChangeKind, Effects};
 use crate::lazyfree::{self, deletion};
 use config::Classes;
 use keyspace::table::Item;
-use keyspace::types::Timed;
+use keyspace::types::ExpiringFields;
 use keyspace::types::hash::HashValue;
 use keyspace::types::set::SetValue;
 use keyspace::{Entry, EntryMut, SlotGuard, Type};
@@ -62,8 +62,8 @@ impl SlotDeletion {
     }
 }
 
-/// See [`Timed::remove_fields`]. Returns whether no field is left.
-fn remove_fields<'a, T: Timed>(entry: EntryMut<'a>, key: &'a [u8], names: &mut Vec<Box<[u8]>>) -> bool {
+/// See [`ExpiringFields::remove_fields`]. Returns whether no field is left.
+fn remove_fields<'a, T: ExpiringFields>(entry: EntryMut<'a>, key: &'a [u8], names: &mut Vec<Box<[u8]>>) -> bool {
     entry.into_timed_mut::<T>(key).is_some_and(|mut value| {
         value.remove_fields(names);
         value.is_empty()

@@ -3,10 +3,10 @@
 use keyspace::intset::Intset;
 use keyspace::listpack::{Element, Listpack};
 use keyspace::types::Limits;
-use keyspace::types::bloom::{BloomValue, Full, Header};
+use keyspace::types::bloom::{BloomValue, FilterFull, Header};
 use keyspace::types::hash::HashValue;
 use keyspace::types::json::JsonValue;
-use keyspace::types::list::{End, ListValue, Place};
+use keyspace::types::list::{End, ListValue, InsertSide};
 use keyspace::types::set::SetValue;
 use keyspace::types::stream::{NewId, StreamId, StreamValue, Trim, TrimTo};
 use keyspace::types::zset::ZSetValue;
@@ -92,7 +92,7 @@ pub fn bloom(mut filter: BloomValue) {
     for item in [&b""[..], b"item", &header] {
         match filter.insert(item) {
             Ok(_) => assert!(filter.contains(item)),
-            Err(Full::NeedsLayer(shape)) if shape.bytes() < 1 << 16 => filter.grow(shape),
+            Err(FilterFull::NeedsLayer(shape)) if shape.bytes() < 1 << 16 => filter.grow(shape),
             Err(_) => assert!(!filter.contains(item)),
         }
     }
@@ -129,7 +129,7 @@ fn list(mut list: ListValue, rng: &mut fastrand::Rng, limits: &Limits) {
     let some = rng.usize(..len) as i64;
     let element = list.texts().nth(some as usize).expect("the index is valid");
     assert!(list.get_with(-1, |_| ()) && !list.get_with(len as i64, |_| ()));
-    assert!(list.insert(&element, Place::Before, b"before", limits));
+    assert!(list.insert(&element, InsertSide::Before, b"before", limits));
     list.push_all(End::Tail, &[&b"tail"[..], &[b'x'; 100]], limits);
     list.push(End::Head, b"head", limits);
     assert!(list.set(some, b"set", limits));

@@ -69,7 +69,7 @@ fn of_string(text: &[u8]) -> u128 {
     if text.len() <= HYPERLOGLOG_BYTES_MAX && hyperloglog::encoding(text).is_some() {
         let mut dense = text.to_vec();
         if hyperloglog::make_dense(&mut dense).is_ok() {
-            hyperloglog::keep_cardinality(&mut dense, 0);
+            hyperloglog::cache_cardinality(&mut dense, 0);
             return XxHash3_128::oneshot(&dense);
         }
     }

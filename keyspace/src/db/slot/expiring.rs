@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use super::{Extras, SlotData};
+use super::{SlotExtras, SlotData};
 use crate::entry::Entry;
 use crate::hash::hash;
 use crate::table::{END, Item, POSITION_BITS, position};
@@ -21,17 +21,17 @@ const TOLERANCE: usize = 4;
 /// [scan](crate::table::Table::scan) positions, initially 4 to 8 keys.
 ///
 /// **Invariant:** the range of each key with an expiry is marked.
-pub(super) struct Marks {
+pub(super) struct ExpiryBitmap {
     words: Box<[u64]>,
     /// The number of low bits in which the positions of a range differ.
     range_bits: u32,
     made_for_keys: usize,
 }
 
-impl Marks {
-    fn all(keys: usize) -> Marks {
+impl ExpiryBitmap {
+    fn all(keys: usize) -> ExpiryBitmap {
         let words: Box<[u64]> = vec![u64::MAX; 1 << (keys / MIN_KEYS).ilog2()].into();
-        Marks { range_bits: POSITION_BITS - (64 * words.len()).ilog2(), words, made_for_keys: keys }
+        ExpiryBitmap { range_bits: POSITION_BITS - (64 * words.len()).ilog2(), words, made_for_keys: keys }
     }
 
     #[cold]
@@ -69,7 +69,7 @@ impl Marks {
 
 /// Counts a key that gets an expiry.
 #[inline]
-pub(super) fn add(expires: &mut u32, extras: &mut Option<Box<Extras>>, entry: &Entry) {
+pub(super) fn add(expires: &mut u32, extras: &mut Option<Box<SlotExtras>>, entry: &Entry) {
     *expires += 1;
     if let Some(marks) = extras.as_mut().and_then(|extras| extras.expiring.as_mut()) {
         marks.mark(entry.key());
@@ -96,7 +96,7 @@ impl SlotData {
         self.drop_outgrown_marks();
         if self.are_expiries_rare() {
             let extras = self.extras.get_or_insert_default();
-            extras.expiring.get_or_insert_with(|| Box::new(Marks::all(self.table.len())));
+            extras.expiring.get_or_insert_with(|| Box::new(ExpiryBitmap::all(self.table.len())));
         }
         let mut marks = self.extras.as_mut().and_then(|extras| extras.expiring.as_mut());
         let mut cursor = positions.start;
@@ -124,7 +124,7 @@ impl SlotData {
 
     pub(super) fn drop_outgrown_marks(&mut self) {
         let (keys, expires) = (self.len(), self.expires());
-        let is_outgrown = |marks: &mut Box<Marks>| {
+        let is_outgrown = |marks: &mut Box<ExpiryBitmap>| {
             keys * TOLERANCE < marks.made_for_keys.max(expires * RARE)
                 || keys > marks.made_for_keys * TOLERANCE
         };

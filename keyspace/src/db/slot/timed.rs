@@ -1,14 +1,14 @@
-//! The hashes and sets of a slot that have [expiring fields](Timed), in the order of their earliest expiry.
+//! The hashes and sets of a slot that have [expiring fields](ExpiringFields), in the order of their earliest expiry.
 //!
-//! **Invariant:** `Extras::timed` has exactly one deadline for each such key. [`TimedMut`] corrects it after a change.
+//! **Invariant:** `SlotExtras::timed` has exactly one deadline for each such key. [`TimedMut`] corrects it after a change.
 
 use std::ops::{Deref, DerefMut};
 
-use super::{EntryMut, Extras, SlotData};
+use super::{EntryMut, SlotExtras, SlotData};
 use crate::entry::{Entry, Ref, RefMut};
 use crate::object::{Object, Packing, Type};
 use crate::table::Item;
-use crate::types::Timed;
+use crate::types::ExpiringFields;
 use crate::types::deadlines::Deadline;
 use crate::types::hash::{HashValue, first_packed_ms};
 use crate::{Db, Keyspace};
@@ -44,13 +44,13 @@ impl Entry {
 
 #[cold]
 pub(super) fn change_deadline(
-    extras: &mut Option<Box<Extras>>,
+    extras: &mut Option<Box<SlotExtras>>,
     key: &[u8],
     of: Type,
     old_ms: Option<i64>,
     new_ms: Option<i64>,
 ) {
-    let Extras { timed, timed_sets, .. } = &mut **extras.get_or_insert_default();
+    let SlotExtras { timed, timed_sets, .. } = &mut **extras.get_or_insert_default();
     timed.change(key, old_ms, new_ms);
     if of == Type::Set {
         *timed_sets = *timed_sets + u32::from(new_ms.is_some()) - u32::from(old_ms.is_some());
@@ -61,7 +61,7 @@ pub(super) fn change_deadline(
 impl Keyspace {
     /// Like [`Keyspace::first_timed_hash`], for a set.
     pub fn first_timed_set(&self) -> Option<Box<[u8]>> {
-        self.first_key(Db::timed_census, |slot| {
+        self.first_key(Db::timed_key_counts, |slot| {
             slot.first_timed_of(Type::Set).map(|entry| entry.key().into())
         })
     }
@@ -96,7 +96,7 @@ impl SlotData {
 
     /// Returns the key of type `of` whose field expires first. Visits no keys if the slot has no such key.
     fn first_timed_of(&self, of: Type) -> Option<&Entry> {
-        let Extras { timed, timed_sets, .. } = self.extras.as_deref()?;
+        let SlotExtras { timed, timed_sets, .. } = self.extras.as_deref()?;
         let sets = *timed_sets as usize;
         if sets == if of == Type::Set { 0 } else { timed.len() } {
             return None;
@@ -129,7 +129,7 @@ impl SlotData {
 impl<'a> EntryMut<'a> {
     /// Returns mutable access to the value, if it is a `T`. `key` must be the entry's key.
     #[inline]
-    pub fn into_timed_mut<T: Timed>(self, key: &'a [u8]) -> Option<TimedMut<'a, T>> {
+    pub fn into_timed_mut<T: ExpiringFields>(self, key: &'a [u8]) -> Option<TimedMut<'a, T>> {
         let value = self.entry.collection_mut::<T>()?;
         Some(TimedMut {
             first_ms: value.timed_fields().and_then(HashValue::first_expiry_ms),
@@ -141,15 +141,15 @@ impl<'a> EntryMut<'a> {
 }
 
 /// Mutable access to a hash or set. On drop, updates the key's position in the slot's index of field expiries.
-pub struct TimedMut<'a, T: Timed> {
+pub struct TimedMut<'a, T: ExpiringFields> {
     value: RefMut<'a, T>,
     key: &'a [u8],
     /// The earliest expiry before the change.
     first_ms: Option<i64>,
-    extras: &'a mut Option<Box<Extras>>,
+    extras: &'a mut Option<Box<SlotExtras>>,
 }
 
-impl<T: Timed> Deref for TimedMut<'_, T> {
+impl<T: ExpiringFields> Deref for TimedMut<'_, T> {
     type Target = T;
 
     #[inline]
@@ -158,14 +158,14 @@ impl<T: Timed> Deref for TimedMut<'_, T> {
     }
 }
 
-impl<T: Timed> DerefMut for TimedMut<'_, T> {
+impl<T: ExpiringFields> DerefMut for TimedMut<'_, T> {
     #[inline]
     fn deref_mut(&mut self) -> &mut T {
         &mut self.value
     }
 }
 
-impl<T: Timed> Drop for TimedMut<'_, T> {
+impl<T: ExpiringFields> Drop for TimedMut<'_, T> {
     #[inline]
     fn drop(&mut self) {
         let first_ms = self.value.timed_fields().and_then(HashValue::first_expiry_ms);

@@ -4,7 +4,7 @@
 //! snapshot. Instead, a shared segment records its changed bytes in an overlay. The overlay is applied to the segment
 //! once it is no longer shared, or to a copy if the overlay grows too large.
 
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use crate::prefetch::prefetch;
 use crate::types::counted;
 use std::borrow::Cow;
@@ -193,14 +193,14 @@ impl Bitmap {
         shared.map(|segment| segment.bytes.len()).sum()
     }
 
-    pub(super) fn defragment(&mut self, mover: &mut Mover) {
+    pub(super) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         let bytes = match &mut self.0 {
             Repr::Small(bytes) => Some(bytes),
             // Only the last segment can be small enough to share a page with other blocks.
-            Repr::Large(segments) => segments.last_mut().and_then(|last| mover.shared(&mut last.bytes)),
+            Repr::Large(segments) => segments.last_mut().and_then(|last| defragmenter.shared(&mut last.bytes)),
         };
         if let Some(bytes) = bytes {
-        mover.bytes(bytes);
+        defragmenter.bytes(bytes);
         }
     }
 }

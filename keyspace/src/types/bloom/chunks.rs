@@ -7,15 +7,15 @@
 //!
 //! The header's cursor is 1. Any other chunk's cursor is 1 plus its end offset in the concatenated bitmaps.
 
-use super::{BloomValue, Growth, Layer, Shape, are_consistent};
+use super::{BloomValue, GrowthPolicy, Layer, LayerParams, are_consistent};
 
 pub const HEADER_CURSOR: u64 = 1;
 
 /// A parsed and validated header chunk.
 pub struct Header {
-    growth: Growth,
+    growth: GrowthPolicy,
     /// The dimensions and item count of each layer.
-    layers: Vec<(Shape, u64)>,
+    layers: Vec<(LayerParams, u64)>,
 }
 
 fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
@@ -30,12 +30,12 @@ impl Header {
         let long = |rest: &mut &[u8]| take(rest).map(u64::from_le_bytes);
         let short = |rest: &mut &[u8]| take(rest).map(u32::from_le_bytes);
         let (count, layer_count) = (long(rest)?, short(rest)?);
-        let growth = Growth::from_options(short(rest)?.into(), short(rest)?.into())?;
+        let growth = GrowthPolicy::from_options(short(rest)?.into(), short(rest)?.into())?;
         let layer = |_| {
             let (len, bits, count) = (long(rest)?, long(rest)?, long(rest)?);
             let (error_rate, bits_per_item) = (f64::from_bits(long(rest)?), f64::from_bits(long(rest)?));
             let shape =
-                Shape { hashes: short(rest)?, capacity: long(rest)?, error_rate, bits_per_item, bits };
+                LayerParams { hashes: short(rest)?, capacity: long(rest)?, error_rate, bits_per_item, bits };
             (take(rest)? == [0] && shape.is_valid() && shape.bytes() == len).then_some((shape, count))
         };
         let layers: Vec<_> = (0..layer_count).map(layer).collect::<Option<_>>()?;

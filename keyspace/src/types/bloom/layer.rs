@@ -24,7 +24,7 @@ impl ItemHash {
     }
 
     #[inline]
-    fn positions(self, shape: &Shape) -> impl Iterator<Item = u64> + Clone + use<> {
+    fn positions(self, shape: &LayerParams) -> impl Iterator<Item = u64> + Clone + use<> {
         let bits = Divisor::new(shape.bits);
         (0..u64::from(shape.hashes))
             .map(move |index| bits.remainder(self.0.wrapping_add(index.wrapping_mul(self.1))))
@@ -55,7 +55,7 @@ impl Divisor {
 
 /// The dimensions of a layer.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub struct Shape {
+pub struct LayerParams {
     /// The number of items that the layer can hold.
     pub capacity: u64,
     /// The false positive rate when the layer is full.
@@ -66,13 +66,13 @@ pub struct Shape {
     pub bits: u64,
 }
 
-impl Shape {
+impl LayerParams {
     /// Returns `None` if no layer can have this capacity and error rate.
-    pub fn new(capacity: u64, error_rate: f64) -> Option<Shape> {
+    pub fn new(capacity: u64, error_rate: f64) -> Option<LayerParams> {
         let bits_per_item = -error_rate.ln() / LN_2_SQUARED;
         let bits = ((capacity as f64 * bits_per_item) as u64).max(1).checked_next_multiple_of(64)?;
         let hashes = (LN_2 * bits_per_item).ceil() as u32;
-        Some(Shape { capacity, error_rate, bits_per_item, hashes, bits }).filter(Shape::is_valid)
+        Some(LayerParams { capacity, error_rate, bits_per_item, hashes, bits }).filter(LayerParams::is_valid)
     }
 
     pub fn bytes(&self) -> u64 {
@@ -91,7 +91,7 @@ impl Shape {
 
 #[derive(Clone, Debug)]
 pub struct Layer {
-    pub(super) shape: Shape,
+    pub(super) shape: LayerParams,
     /// The number of items that were added.
     pub(super) count: u64,
     pub(super) bitmap: Bitmap,
@@ -99,15 +99,15 @@ pub struct Layer {
 
 impl Layer {
     /// Returns `None` if `shape` is invalid or does not match the bitmap's size.
-    pub fn from_parts(shape: Shape, count: u64, bitmap: Bitmap) -> Option<Layer> {
+    pub fn from_parts(shape: LayerParams, count: u64, bitmap: Bitmap) -> Option<Layer> {
         (shape.is_valid() && bitmap.len() as u64 == shape.bytes()).then_some(Layer { shape, count, bitmap })
     }
 
-    pub(super) fn zeroed(shape: Shape, count: u64) -> Layer {
+    pub(super) fn zeroed(shape: LayerParams, count: u64) -> Layer {
         Layer { shape, count, bitmap: Bitmap::zeroed(shape.bytes() as usize) }
     }
 
-    pub fn shape(&self) -> &Shape {
+    pub fn shape(&self) -> &LayerParams {
         &self.shape
     }
 

@@ -11,11 +11,11 @@ mod tests;
 
 pub use bitmap::{Bitmap, BitmapBuilder};
 pub use chunks::{BadChunk, HEADER_CURSOR, Header};
-pub use layer::{Layer, Shape};
+pub use layer::{Layer, LayerParams};
 
 use super::allocated;
 use super::value_type::ValueType;
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use layer::ItemHash;
 use protocol::Module;
 
@@ -31,14 +31,14 @@ const BYTES_PER_EFFORT: u64 = 64 << 10;
 
 /// What happens when a filter is full.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct Growth {
+pub struct GrowthPolicy {
     /// The ratio of a new layer's capacity to the previous layer's.
     pub expansion: u32,
     /// Whether layers are added.
     pub is_scaling: bool,
 }
 
-impl Growth {
+impl GrowthPolicy {
     /// The serialized option flags for 64-bit hashes and sizes that are not rounded to a power of two. Only RedisBloom
     /// 1 uses other flags.
     const OPTIONS: u32 = 5;
@@ -46,27 +46,27 @@ impl Growth {
 
     /// Returns the option flags, as serialized in RDB files and BF.SCANDUMP headers.
     pub fn options(self) -> u32 {
-        if self.is_scaling { Growth::OPTIONS } else { Growth::OPTIONS | Growth::NON_SCALING }
+        if self.is_scaling { GrowthPolicy::OPTIONS } else { GrowthPolicy::OPTIONS | GrowthPolicy::NON_SCALING }
     }
 
-    pub fn from_options(options: u64, expansion: u64) -> Option<Growth> {
-        let is_scaling = options & u64::from(Growth::NON_SCALING) == 0;
-        let growth = Growth { expansion: expansion.try_into().ok()?, is_scaling };
+    pub fn from_options(options: u64, expansion: u64) -> Option<GrowthPolicy> {
+        let is_scaling = options & u64::from(GrowthPolicy::NON_SCALING) == 0;
+        let growth = GrowthPolicy { expansion: expansion.try_into().ok()?, is_scaling };
         (u64::from(growth.options()) == options && (expansion > 0 || !is_scaling)).then_some(growth)
     }
 
     /// Returns the shape of the first layer.
-    pub fn first_shape(self, capacity: u64, error_rate: f64) -> Option<Shape> {
-        Shape::new(capacity, error_rate.min(ERROR_RATE_MAX) * if self.is_scaling { 0.5 } else { 1.0 })
+    pub fn first_shape(self, capacity: u64, error_rate: f64) -> Option<LayerParams> {
+        LayerParams::new(capacity, error_rate.min(ERROR_RATE_MAX) * if self.is_scaling { 0.5 } else { 1.0 })
     }
 }
 
 /// Why an item was not added.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub enum Full {
+pub enum FilterFull {
     NonScaling,
     /// The item can be added after calling [`BloomValue::grow`] with this shape.
-    NeedsLayer(Shape),
+    NeedsLayer(LayerParams),
     /// The next layer would be too large, or have the error rate 0.
     Exhausted,
 }
@@ -77,7 +77,7 @@ pub enum Full {
 #[derive(Clone, Default, Debug)]
 pub struct BloomValue {
     layers: Box<[Layer]>,
-    growth: Growth,
+    growth: GrowthPolicy,
 }
 
 /// Returns whether the number of layers is valid, and their item counts add up to `count`.
@@ -88,12 +88,12 @@ fn are_consistent(count: u64, mut layers: impl ExactSizeIterator<Item = u64>) ->
 }
 
 impl BloomValue {
-    pub fn empty(first: Shape, growth: Growth) -> BloomValue {
+    pub fn empty(first: LayerParams, growth: GrowthPolicy) -> BloomValue {
         BloomValue { layers: Box::new([Layer::zeroed(first, 0)]), growth }
     }
 
     /// Returns `None` if the layers do not have `count` items.
-    pub fn from_layers(layers: Vec<Layer>, count: u64, growth: Growth) -> Option<BloomValue> {
+    pub fn from_layers(layers: Vec<Layer>, count: u64, growth: GrowthPolicy) -> Option<BloomValue> {
         are_consistent(count, layers.iter().map(Layer::count))
             .then(|| BloomValue { layers: layers.into(), growth })
     }
@@ -102,7 +102,7 @@ impl BloomValue {
         &self.layers
     }
 
-    pub fn growth(&self) -> Growth {
+    pub fn growth(&self) -> GrowthPolicy {
         self.growth
     }
 
@@ -129,9 +129,9 @@ impl BloomValue {
 
     /// Adds an item. Returns false if it was probably added before.
     #[inline]
-    pub fn insert(&mut self, item: &[u8]) -> Result<bool, Full> {
+    pub fn insert(&mut self, item: &[u8]) -> Result<bool, FilterFull> {
         let hash = ItemHash::of(item);
-        let (last, earlier) = self.layers.split_last_mut().ok_or(Full::Exhausted)?;
+        let (last, earlier) = self.layers.split_last_mut().ok_or(FilterFull::Exhausted)?;
         if earlier.iter().rev().any(|layer| layer.contains(hash)) {
             return Ok(false);
         }
@@ -142,16 +142,16 @@ impl BloomValue {
             return Ok(false);
         }
         if !self.growth.is_scaling {
-            return Err(Full::NonScaling);
+            return Err(FilterFull::NonScaling);
         }
         let capacity = last.shape.capacity.saturating_mul(self.growth.expansion.into());
         let next =
-            Shape::new(capacity, last.shape.error_rate * 0.5).filter(|_| earlier.len() + 1 < LAYERS_MAX);
-        Err(next.map_or(Full::Exhausted, Full::NeedsLayer))
+            LayerParams::new(capacity, last.shape.error_rate * 0.5).filter(|_| earlier.len() + 1 < LAYERS_MAX);
+        Err(next.map_or(FilterFull::Exhausted, FilterFull::NeedsLayer))
     }
 
-    /// Adds the layer that [`Full::NeedsLayer`] has asked for.
-    pub fn grow(&mut self, shape: Shape) {
+    /// Adds the layer that [`FilterFull::NeedsLayer`] has asked for.
+    pub fn grow(&mut self, shape: LayerParams) {
         self.layers = std::mem::take(&mut self.layers).into_iter().chain([Layer::zeroed(shape, 0)]).collect();
     }
 }
@@ -186,12 +186,12 @@ impl ValueType for BloomValue {
         self.layers.len() + (self.bytes() / BYTES_PER_EFFORT) as usize
     }
 
-    fn defragment(&mut self, mover: &mut Mover) {
-        mover.once(|mover| {
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) {
+        defragmenter.once(|defragmenter| {
             let mut layers = std::mem::take(&mut self.layers).into_vec();
-            mover.vec(&mut layers);
+            defragmenter.vec(&mut layers);
             self.layers = layers.into();
         });
-        mover.indices(self.layers.len(), |mover, index| self.layers[index].bitmap.defragment(mover));
+        defragmenter.indices(self.layers.len(), |defragmenter, index| self.layers[index].bitmap.defragment(defragmenter));
     }
 }

@@ -2,14 +2,14 @@ use super::*;
 use crate::types::to_hex;
 
 fn filter(capacity: u64, error_rate: f64, expansion: u32) -> BloomValue {
-    let growth = Growth { expansion, is_scaling: true };
+    let growth = GrowthPolicy { expansion, is_scaling: true };
     BloomValue::empty(growth.first_shape(capacity, error_rate).unwrap(), growth)
 }
 
 fn add(filter: &mut BloomValue, items: impl IntoIterator<Item = impl ToString>) {
     for item in items {
         while let Err(full) = filter.insert(item.to_string().as_bytes()) {
-            let Full::NeedsLayer(shape) = full else { panic!("{full:?}") };
+            let FilterFull::NeedsLayer(shape) = full else { panic!("{full:?}") };
             filter.grow(shape);
         }
     }
@@ -67,7 +67,7 @@ fn a_change_beside_a_clone_copies_little() {
 fn growth_ends_before_the_error_rate_is_zero() {
     let mut filter = filter(1, 1e-323, 1);
     add(&mut filter, ["a"]);
-    assert_eq!(filter.insert(b"b"), Err(Full::Exhausted));
+    assert_eq!(filter.insert(b"b"), Err(FilterFull::Exhausted));
 }
 
 #[test]

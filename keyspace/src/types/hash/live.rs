@@ -50,9 +50,9 @@ impl<'a> LiveFields<'a> {
             Repr::Plain(PlainHash::Table(table)) => table.share(name, 1),
             Repr::Timed(timed) => match &**timed {
                 TimedHash::Table(table) => table.share(name),
-                TimedHash::Flat(_) => Some(SharedBytes::copy_of(&value.to_text())),
+                TimedHash::FlatRecords(_) => Some(SharedBytes::copy_of(&value.to_text())),
             },
-            Repr::Plain(PlainHash::Flat(_)) => Some(SharedBytes::copy_of(&value.to_text())),
+            Repr::Plain(PlainHash::FlatRecords(_)) => Some(SharedBytes::copy_of(&value.to_text())),
         }
     }
 

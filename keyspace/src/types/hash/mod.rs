@@ -2,7 +2,7 @@
 //!
 //! | encoding | data | used |
 //! |---|---|---|
-//! | `listpack` | field, value, field, value … ([`Flat`]) | within the hash-max-listpack limits, unless they were exceeded before |
+//! | `listpack` | field, value, field, value … ([`FlatRecords`]) | within the hash-max-listpack limits, unless they were exceeded before |
 //! | `hashtable` | a table of fields and values | otherwise |
 //! | `listpackex` | a `listpack`, and the expiries | if fields of a `listpack` have an expiry |
 //!
@@ -20,9 +20,9 @@ pub use live::LiveFields;
 pub(crate) use timed_flat::first_packed_ms;
 
 use super::{Corrupt, Limits};
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use crate::types::bytes::PackBytes;
-use crate::types::flat::{self, Flat};
+use crate::types::flat::{self, FlatRecords};
 use crate::types::listpack::{Element, Listpack};
 use crate::types::object::Packing;
 use crate::types::packed;
@@ -47,7 +47,7 @@ enum Repr {
 /// The encoding, for the RDB format. The fields of a table are returned by [`HashValue::iter`], or with their
 /// expiries by [`HashValue::fields`].
 pub enum HashEncoding<'a> {
-    Listpack(&'a Flat<2>),
+    Listpack(&'a FlatRecords<2>),
     Table,
     /// Some fields have an expiry. `first_ms` is the earliest one, in milliseconds since the Unix epoch.
     Timed {
@@ -83,7 +83,7 @@ impl<'a> Field<'a> {
 pub struct Pairs<'a>(PairsRepr<'a>);
 
 enum PairsRepr<'a> {
-    Flat(flat::Iter<'a, 2>),
+    FlatRecords(flat::Iter<'a, 2>),
     Table(packed::Iter<'a, 2>),
     Timed(Box<dyn Iterator<Item = Field<'a>> + 'a>),
 }
@@ -93,7 +93,7 @@ impl<'a> Iterator for Pairs<'a> {
 
     fn next(&mut self) -> Option<Pair<'a>> {
         match &mut self.0 {
-            PairsRepr::Flat(iter) => iter.next().map(Pair::from),
+            PairsRepr::FlatRecords(iter) => iter.next().map(Pair::from),
             PairsRepr::Table(iter) => iter.next().map(|record| record.map(Element::Bytes).into()),
             PairsRepr::Timed(iter) => iter.next().map(Field::pair),
         }
@@ -183,10 +183,10 @@ impl ValueType for HashValue {
         }
     }
 
-    fn defragment(&mut self, mover: &mut Mover) {
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         match &mut self.repr {
-            Repr::Plain(plain) => plain.defragment(mover),
-            Repr::Timed(timed) => mover.boxed(timed).defragment(mover),
+            Repr::Plain(plain) => plain.defragment(defragmenter),
+            Repr::Timed(timed) => defragmenter.boxed(timed).defragment(defragmenter),
         }
     }
 
@@ -194,7 +194,7 @@ impl ValueType for HashValue {
         match &self.repr {
             Repr::Plain(fields) => Some((Packing::Hash, Cow::Borrowed(fields.pack()?))),
             Repr::Timed(timed) => match &**timed {
-                TimedHash::Flat(flat) => Some((Packing::TimedHash, Cow::Owned(flat.pack()?))),
+                TimedHash::FlatRecords(flat) => Some((Packing::TimedHash, Cow::Owned(flat.pack()?))),
                 TimedHash::Table(_) => None,
             },
         }
@@ -204,7 +204,7 @@ impl ValueType for HashValue {
 impl FromPack for HashValue {
     fn from_pack(packing: Packing, bytes: PackBytes) -> Self {
         if packing == Packing::TimedHash {
-            return HashValue { repr: Repr::Timed(Box::new(TimedHash::Flat(TimedFlat::from_pack(bytes)))) };
+            return HashValue { repr: Repr::Timed(Box::new(TimedHash::FlatRecords(TimedFlat::from_pack(bytes)))) };
         }
         HashValue::plain(PlainHash::from_pack(bytes))
     }

@@ -1,11 +1,11 @@
 //! Hashes without expiring fields.
 
 use super::{HashEncoding, Pair, Pairs, PairsRepr};
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use crate::types::bytes::PackBytes;
-use crate::types::flat::Flat;
+use crate::types::flat::FlatRecords;
 use crate::types::listpack::{Element, Listpack};
-use crate::types::packed::{Builder, Packed};
+use crate::types::packed::{Builder, PackedTable};
 use crate::types::pairs::check_unique;
 use crate::types::random::{Selection, at_indices, distinct_indices};
 use crate::types::{Corrupt, Limits};
@@ -13,13 +13,13 @@ use std::collections::BTreeMap;
 
 #[derive(Clone, Debug)]
 pub(super) enum PlainHash {
-    Flat(Flat<2>),
-    Table(Box<Packed<2>>),
+    FlatRecords(FlatRecords<2>),
+    Table(Box<PackedTable<2>>),
 }
 
 impl Default for PlainHash {
     fn default() -> Self {
-        PlainHash::Flat(Flat::default())
+        PlainHash::FlatRecords(FlatRecords::default())
     }
 }
 
@@ -30,14 +30,14 @@ impl PlainHash {
 
     pub(super) fn encoding(&self) -> HashEncoding<'_> {
         match self {
-            PlainHash::Flat(flat) => HashEncoding::Listpack(flat),
+            PlainHash::FlatRecords(flat) => HashEncoding::Listpack(flat),
             PlainHash::Table(_) => HashEncoding::Table,
         }
     }
 
     pub(super) fn encoding_name(&self) -> &'static str {
         match self {
-            PlainHash::Flat(_) => "listpack",
+            PlainHash::FlatRecords(_) => "listpack",
             PlainHash::Table(_) => "hashtable",
         }
     }
@@ -45,7 +45,7 @@ impl PlainHash {
     /// Returns the number of fields.
     pub(super) fn len(&self) -> usize {
         match self {
-            PlainHash::Flat(flat) => flat.len(),
+            PlainHash::FlatRecords(flat) => flat.len(),
             PlainHash::Table(table) => table.len(),
         }
     }
@@ -53,7 +53,7 @@ impl PlainHash {
     /// Returns the memory in use.
     pub(super) fn memory_bytes(&self) -> usize {
         match self {
-            PlainHash::Flat(flat) => flat.capacity(),
+            PlainHash::FlatRecords(flat) => flat.capacity(),
             PlainHash::Table(table) => table.memory_bytes(),
         }
     }
@@ -61,7 +61,7 @@ impl PlainHash {
     /// See [`crate::Object::unshared_bytes`].
     pub(crate) fn unshared_bytes(&self) -> usize {
         match self {
-            PlainHash::Flat(flat) => flat.capacity(),
+            PlainHash::FlatRecords(flat) => flat.capacity(),
             PlainHash::Table(table) => table.unshared_bytes(),
         }
     }
@@ -69,7 +69,7 @@ impl PlainHash {
     /// Returns the number of allocations.
     pub(super) fn free_effort(&self) -> usize {
         match self {
-            PlainHash::Flat(_) => 1,
+            PlainHash::FlatRecords(_) => 1,
             PlainHash::Table(table) => table.block_count(),
         }
     }
@@ -80,13 +80,13 @@ impl PlainHash {
 impl PlainHash {
     pub(super) fn pack(&self) -> Option<&PackBytes> {
         match self {
-            PlainHash::Flat(flat) => Some(flat.pack_bytes()),
+            PlainHash::FlatRecords(flat) => Some(flat.pack_bytes()),
             PlainHash::Table(_) => None,
         }
     }
 
     pub(super) fn from_pack(bytes: PackBytes) -> Self {
-        PlainHash::Flat(Flat::from_valid(bytes))
+        PlainHash::FlatRecords(FlatRecords::from_valid(bytes))
     }
 
     /// Creates an empty hash for `len` fields from an RDB file.
@@ -100,7 +100,7 @@ impl PlainHash {
     /// listpack is an error.
     pub(super) fn from_listpack(pack: Listpack, limits: &Limits) -> Result<Self, Corrupt> {
         check_unique(&pack, 2)?;
-        let mut hash = PlainHash::Flat(Flat::from_listpack(&pack));
+        let mut hash = PlainHash::FlatRecords(FlatRecords::from_listpack(&pack));
         hash.convert_if(|flat| flat.len() > limits.hash_max_listpack_entries);
         Ok(hash)
     }
@@ -109,8 +109,8 @@ impl PlainHash {
 // ---- Conversions -----------------------------------------------------------------------------------------
 
 impl PlainHash {
-    fn convert_if(&mut self, is_too_large: impl FnOnce(&Flat<2>) -> bool) {
-        let PlainHash::Flat(flat) = self else { return };
+    fn convert_if(&mut self, is_too_large: impl FnOnce(&FlatRecords<2>) -> bool) {
+        let PlainHash::FlatRecords(flat) = self else { return };
         if is_too_large(flat) {
             let mut table = Builder::default();
             for [name, value] in flat.iter() {
@@ -155,7 +155,7 @@ impl PlainHash {
             longest > limits.hash_max_listpack_value_bytes || !flat.has_room_for(name.len() + value.len())
         });
         let is_new = match self {
-            PlainHash::Flat(flat) => flat.insert([name, value]),
+            PlainHash::FlatRecords(flat) => flat.insert([name, value]),
             PlainHash::Table(table) => return table.insert([name, value]),
         };
         self.convert_if(|flat| flat.len() > limits.hash_max_listpack_entries);
@@ -164,7 +164,7 @@ impl PlainHash {
 
     pub(super) fn get(&self, name: &[u8]) -> Option<Element<'_>> {
         match self {
-            PlainHash::Flat(flat) => flat.find(name).map(|[_, value]| value),
+            PlainHash::FlatRecords(flat) => flat.find(name).map(|[_, value]| value),
             PlainHash::Table(table) => table.find(name).map(|[_, value]| Element::Bytes(value)),
         }
     }
@@ -178,14 +178,14 @@ impl PlainHash {
     /// Removes a field. Returns `false` if it does not exist.
     pub(super) fn remove(&mut self, name: &[u8]) -> bool {
         match self {
-            PlainHash::Flat(flat) => flat.remove(name),
+            PlainHash::FlatRecords(flat) => flat.remove(name),
             PlainHash::Table(table) => table.remove(name),
         }
     }
 
     pub(super) fn iter(&self) -> Pairs<'_> {
         Pairs(match self {
-            PlainHash::Flat(flat) => PairsRepr::Flat(flat.iter()),
+            PlainHash::FlatRecords(flat) => PairsRepr::FlatRecords(flat.iter()),
             PlainHash::Table(table) => PairsRepr::Table(table.iter()),
         })
     }
@@ -193,7 +193,7 @@ impl PlainHash {
     /// Visits a part of the fields, for HSCAN. Returns the next cursor, or 0 at the end.
     pub(super) fn scan(&self, cursor: u64, mut visit: impl FnMut(Element<'_>, Element<'_>)) -> u64 {
         match self {
-            PlainHash::Flat(flat) => {
+            PlainHash::FlatRecords(flat) => {
                 flat.iter().for_each(|[name, value]| visit(name, value));
                 0
             }
@@ -209,7 +209,7 @@ impl PlainHash {
 impl PlainHash {
     pub(super) fn random(&self, rng: &mut fastrand::Rng) -> Option<Pair<'_>> {
         match self {
-            PlainHash::Flat(flat) => flat.random(rng).map(Pair::from),
+            PlainHash::FlatRecords(flat) => flat.random(rng).map(Pair::from),
             PlainHash::Table(table) => table.random(rng).map(pair),
         }
     }
@@ -217,7 +217,7 @@ impl PlainHash {
     /// Returns `count` random fields, which can include duplicates.
     pub(super) fn random_with_repeats(&self, count: usize, rng: &mut fastrand::Rng) -> Vec<Pair<'_>> {
         match self {
-            PlainHash::Flat(flat) => {
+            PlainHash::FlatRecords(flat) => {
                 let pairs: Vec<_> = flat.iter().map(Pair::from).collect();
                 (0..count).filter_map(|_| rng.choice(&pairs).copied()).collect()
             }
@@ -228,7 +228,7 @@ impl PlainHash {
     /// Returns up to `count` different random fields.
     pub(super) fn random_distinct(&self, count: usize, rng: &mut fastrand::Rng) -> Vec<Pair<'_>> {
         let table = match self {
-            PlainHash::Flat(flat) => {
+            PlainHash::FlatRecords(flat) => {
                 let chosen = distinct_indices(flat.len(), count, rng);
                 return at_indices(flat.iter(), chosen).map(Pair::from).collect();
             }
@@ -252,10 +252,10 @@ fn pair<'a>([name, value]: [&'a [u8]; 2]) -> Pair<'a> {
 }
 
 impl PlainHash {
-    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
+    pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         match self {
-            PlainHash::Flat(flat) => flat.defragment(mover),
-            PlainHash::Table(table) => mover.boxed(table).defragment(mover),
+            PlainHash::FlatRecords(flat) => flat.defragment(defragmenter),
+            PlainHash::Table(table) => defragmenter.boxed(table).defragment(defragmenter),
         }
     }
 }

@@ -4,9 +4,9 @@ use super::Field;
 use super::plain::PlainHash;
 use super::timed_flat::TimedFlat;
 use super::timed_table::TimedTable;
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use crate::types::Limits;
-use crate::types::packed::Packed;
+use crate::types::packed::PackedTable;
 
 /// Returns whether a hash that reports `hashtable` is small enough to store flat, because table overhead would rival
 /// its data.
@@ -16,27 +16,27 @@ fn is_tiny(len: usize, bytes: usize) -> bool {
 
 #[derive(Clone, Debug)]
 pub(super) enum TimedHash {
-    Flat(TimedFlat),
+    FlatRecords(TimedFlat),
     Table(Box<TimedTable>),
 }
 
 impl Default for TimedHash {
     fn default() -> Self {
-        TimedHash::Flat(TimedFlat::default())
+        TimedHash::FlatRecords(TimedFlat::default())
     }
 }
 
 impl TimedHash {
     pub(super) fn of(plain: PlainHash) -> TimedHash {
         match plain {
-            PlainHash::Flat(flat) => TimedHash::Flat(TimedFlat::of(flat)),
+            PlainHash::FlatRecords(flat) => TimedHash::FlatRecords(TimedFlat::of(flat)),
             PlainHash::Table(table) if is_tiny(table.len(), table.memory_bytes()) => {
                 let mut flat = TimedFlat::default();
-                flat.is_named_table = true;
+                flat.reports_hashtable = true;
                 for [name, value] in table.iter() {
                     flat.set(name, value, None);
                 }
-                TimedHash::Flat(flat)
+                TimedHash::FlatRecords(flat)
             }
             PlainHash::Table(table) => TimedHash::Table(Box::new(TimedTable::of(*table))),
         }
@@ -45,28 +45,28 @@ impl TimedHash {
     /// Requires: no field has an expiry.
     pub(super) fn take_plain(&mut self) -> PlainHash {
         match self {
-            TimedHash::Flat(flat) if flat.is_named_table => {
-                let mut table = Box::<Packed<2>>::default();
+            TimedHash::FlatRecords(flat) if flat.reports_hashtable => {
+                let mut table = Box::<PackedTable<2>>::default();
                 for Field { name, value, .. } in flat.iter() {
                     table.insert([&name.to_text(), &value.to_text()]);
                 }
                 PlainHash::Table(table)
             }
-            TimedHash::Flat(flat) => PlainHash::Flat(flat.take_records()),
+            TimedHash::FlatRecords(flat) => PlainHash::FlatRecords(flat.take_records()),
             TimedHash::Table(table) => PlainHash::Table(Box::new(table.take_lasting())),
         }
     }
 
     pub(super) fn encoding_name(&self) -> &'static str {
         match self {
-            TimedHash::Flat(flat) if !flat.is_named_table => "listpackex",
+            TimedHash::FlatRecords(flat) if !flat.reports_hashtable => "listpackex",
             _ => "hashtable",
         }
     }
 
     pub(super) fn len(&self) -> usize {
         match self {
-            TimedHash::Flat(flat) => flat.len(),
+            TimedHash::FlatRecords(flat) => flat.len(),
             TimedHash::Table(table) => table.len(),
         }
     }
@@ -74,28 +74,28 @@ impl TimedHash {
     pub(super) fn memory_bytes(&self) -> usize {
         size_of::<Self>()
             + match self {
-                TimedHash::Flat(flat) => flat.memory_bytes(),
+                TimedHash::FlatRecords(flat) => flat.memory_bytes(),
                 TimedHash::Table(table) => table.memory_bytes(),
             }
     }
 
     pub(super) fn unshared_bytes(&self) -> usize {
         match self {
-            TimedHash::Flat(flat) => flat.memory_bytes(),
+            TimedHash::FlatRecords(flat) => flat.memory_bytes(),
             TimedHash::Table(table) => table.unshared_bytes(),
         }
     }
 
     pub(super) fn free_effort(&self) -> usize {
         match self {
-            TimedHash::Flat(_) => 1,
+            TimedHash::FlatRecords(_) => 1,
             TimedHash::Table(table) => table.free_effort(),
         }
     }
 
     pub(super) fn first_ms(&self) -> Option<i64> {
         match self {
-            TimedHash::Flat(flat) => flat.first_ms(),
+            TimedHash::FlatRecords(flat) => flat.first_ms(),
             TimedHash::Table(table) => table.first_ms(),
         }
     }
@@ -108,7 +108,7 @@ impl TimedHash {
 
     pub(super) fn find(&self, name: &[u8]) -> Option<Field<'_>> {
         match self {
-            TimedHash::Flat(flat) => flat.find(name),
+            TimedHash::FlatRecords(flat) => flat.find(name),
             TimedHash::Table(table) => table.find(name),
         }
     }
@@ -116,7 +116,7 @@ impl TimedHash {
     /// Returns the fields that have not expired.
     pub(super) fn live(&self, now_ms: i64) -> Box<dyn Iterator<Item = Field<'_>> + '_> {
         match self {
-            TimedHash::Flat(flat) => Box::new(flat.iter().filter(move |field| !field.is_overdue(now_ms))),
+            TimedHash::FlatRecords(flat) => Box::new(flat.iter().filter(move |field| !field.is_overdue(now_ms))),
             TimedHash::Table(table) => table.live(now_ms),
         }
     }
@@ -124,7 +124,7 @@ impl TimedHash {
     /// Visits a part of the fields. Returns the next cursor, or 0 at the end.
     pub(super) fn scan(&self, cursor: u64, visit: impl FnMut(Field<'_>)) -> u64 {
         match self {
-            TimedHash::Flat(flat) => {
+            TimedHash::FlatRecords(flat) => {
                 flat.iter().for_each(visit);
                 0
             }
@@ -134,8 +134,8 @@ impl TimedHash {
 
     pub(super) fn overdue_len(&self, now_ms: i64) -> usize {
         match self {
-            TimedHash::Flat(flat) if flat.first_ms().is_none_or(|first_ms| first_ms >= now_ms) => 0,
-            TimedHash::Flat(flat) => flat.iter().filter(|field| field.is_overdue(now_ms)).count(),
+            TimedHash::FlatRecords(flat) if flat.first_ms().is_none_or(|first_ms| first_ms >= now_ms) => 0,
+            TimedHash::FlatRecords(flat) => flat.iter().filter(|field| field.is_overdue(now_ms)).count(),
             TimedHash::Table(table) => table.overdue_len(now_ms),
         }
     }
@@ -145,7 +145,7 @@ impl TimedHash {
         let is_overdue = |field: &Field<'_>| field.is_overdue(now_ms);
         let name = |field: Field<'_>| field.name.to_vec().into_boxed_slice();
         match self {
-            TimedHash::Flat(flat) => {
+            TimedHash::FlatRecords(flat) => {
                 let mut fields: Vec<_> = flat.iter().filter(is_overdue).collect();
                 fields.sort_by_key(|field| field.expires_at_ms);
                 fields.into_iter().take(most).map(name).collect()
@@ -162,9 +162,9 @@ impl TimedHash {
 impl TimedHash {
     /// Converts to a table if necessary, before `extra_bytes` are added.
     fn convert_if(&mut self, extra_bytes: usize, is_too_large: impl FnOnce(&TimedFlat) -> bool) {
-        let TimedHash::Flat(flat) = self else { return };
-        flat.is_named_table |= is_too_large(flat);
-        if flat.is_named_table && !is_tiny(flat.len(), flat.record_bytes() + extra_bytes) {
+        let TimedHash::FlatRecords(flat) = self else { return };
+        flat.reports_hashtable |= is_too_large(flat);
+        if flat.reports_hashtable && !is_tiny(flat.len(), flat.record_bytes() + extra_bytes) {
             let mut table = Box::<TimedTable>::default();
             for Field { name, value, expires_at_ms } in flat.iter() {
                 table.set(&name.to_text(), &value.to_text(), expires_at_ms);
@@ -185,7 +185,7 @@ impl TimedHash {
             longest > limits.hash_max_listpack_value_bytes || !flat.has_room_for(bytes)
         });
         let is_new = match self {
-            TimedHash::Flat(flat) => flat.set(name, value, at_ms),
+            TimedHash::FlatRecords(flat) => flat.set(name, value, at_ms),
             TimedHash::Table(table) => table.set(name, value, at_ms),
         };
         self.convert_if(0, |flat| flat.len() > limits.hash_max_listpack_entries);
@@ -195,22 +195,22 @@ impl TimedHash {
     /// Sets a field's expiry, and returns the previous one. Returns `None` if the field does not exist.
     pub(super) fn set_expiry(&mut self, name: &[u8], at_ms: Option<i64>) -> Option<Option<i64>> {
         match self {
-            TimedHash::Flat(flat) => flat.set_expiry(name, at_ms),
+            TimedHash::FlatRecords(flat) => flat.set_expiry(name, at_ms),
             TimedHash::Table(table) => table.set_expiry(name, at_ms),
         }
     }
 
     pub(super) fn remove(&mut self, name: &[u8]) -> bool {
         match self {
-            TimedHash::Flat(flat) => flat.remove(name),
+            TimedHash::FlatRecords(flat) => flat.remove(name),
             TimedHash::Table(table) => table.remove(name),
         }
     }
 
-    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
+    pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         match self {
-            TimedHash::Flat(flat) => flat.defragment(mover),
-            TimedHash::Table(table) => mover.boxed(table).defragment(mover),
+            TimedHash::FlatRecords(flat) => flat.defragment(defragmenter),
+            TimedHash::Table(table) => defragmenter.boxed(table).defragment(defragmenter),
         }
     }
 }

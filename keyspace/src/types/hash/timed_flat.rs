@@ -9,21 +9,21 @@
 //! ```
 
 use super::Field;
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use crate::types::bytes::{INLINE_MAX, PackBytes};
-use crate::types::flat::Flat;
+use crate::types::flat::FlatRecords;
 use crate::types::listpack::Element;
 use crate::types::usable;
 
 #[derive(Clone, Default, Debug)]
 pub(super) struct TimedFlat {
-    records: Flat<2>,
+    records: FlatRecords<2>,
     /// Sorted by record index.
     expiries: Vec<Expiry>,
     /// The earliest expiry. Meaningful only if `expiries` is not empty.
     first_ms: i64,
     /// Whether the hash has exceeded the listpack limits, so that OBJECT ENCODING reports `hashtable`.
-    pub is_named_table: bool,
+    pub reports_hashtable: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -36,14 +36,14 @@ struct Expiry {
 
 const PACKED_EXPIRY_BYTES: usize = 10;
 
-/// Splits the result of [`TimedFlat::pack`] into the records, the expiries and `is_named_table`.
+/// Splits the result of [`TimedFlat::pack`] into the records, the expiries and `reports_hashtable`.
 fn split_pack(bytes: &[u8]) -> (&[u8], impl Iterator<Item = Expiry>, bool) {
-    let (rest, &[count, is_named_table]) = bytes.split_last_chunk().expect("a packed hash");
+    let (rest, &[count, reports_hashtable]) = bytes.split_last_chunk().expect("a packed hash");
     let (records, expiries) = rest.split_at(rest.len() - usize::from(count) * PACKED_EXPIRY_BYTES);
     let expiries = expiries.as_chunks::<PACKED_EXPIRY_BYTES>().0.iter().map(|&[low, high, at_ms @ ..]| {
         Expiry { record: u16::from_le_bytes([low, high]).into(), at_ms: i64::from_le_bytes(at_ms) }
     });
-    (records, expiries, is_named_table != 0)
+    (records, expiries, reports_hashtable != 0)
 }
 
 /// Returns the earliest expiry of a hash that is packed in its entry, without copying it.
@@ -61,30 +61,30 @@ impl TimedFlat {
             bytes.extend((record as u16).to_le_bytes());
             bytes.extend(at_ms.to_le_bytes());
         }
-        bytes.extend([self.expiries.len() as u8, self.is_named_table.into()]);
+        bytes.extend([self.expiries.len() as u8, self.reports_hashtable.into()]);
         Some(bytes)
     }
 
     pub(super) fn from_pack(bytes: PackBytes) -> TimedFlat {
-        let (record_bytes, expiries, is_named_table) = {
-            let (records, expiries, is_named_table) = split_pack(&bytes);
-            (records.len(), expiries.collect(), is_named_table)
+        let (record_bytes, expiries, reports_hashtable) = {
+            let (records, expiries, reports_hashtable) = split_pack(&bytes);
+            (records.len(), expiries.collect(), reports_hashtable)
         };
         let first_ms = first_packed_ms(&bytes).unwrap_or(i64::MAX);
         let mut records = bytes.into_vec();
         records.truncate(record_bytes);
-        TimedFlat { records: Flat::from_valid(records.into()), expiries, first_ms, is_named_table }
+        TimedFlat { records: FlatRecords::from_valid(records.into()), expiries, first_ms, reports_hashtable }
     }
 
     pub(super) fn record_bytes(&self) -> usize {
         self.records.pack_bytes().len()
     }
 
-    pub(super) fn of(records: Flat<2>) -> TimedFlat {
+    pub(super) fn of(records: FlatRecords<2>) -> TimedFlat {
         TimedFlat { records, ..TimedFlat::default() }
     }
 
-    pub(super) fn take_records(&mut self) -> Flat<2> {
+    pub(super) fn take_records(&mut self) -> FlatRecords<2> {
         std::mem::take(self).records
     }
 
@@ -176,8 +176,8 @@ impl TimedFlat {
         old_ms
     }
 
-    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
-        self.records.defragment(mover);
-        mover.vec(&mut self.expiries);
+    pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
+        self.records.defragment(defragmenter);
+        defragmenter.vec(&mut self.expiries);
     }
 }

@@ -10,16 +10,16 @@
 //! length, and unexpired fields can be counted, listed and sampled without visiting expired ones.
 
 use super::Field;
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use crate::thin::SharedBytes;
 use crate::types::deadlines::{Deadline, Deadlines};
 use crate::types::listpack::Element;
-use crate::types::packed::Packed;
+use crate::types::packed::PackedTable;
 
 #[derive(Clone, Default, Debug)]
 pub(super) struct TimedTable {
-    lasting: Packed<2>,
-    expiring: Packed<3>,
+    lasting: PackedTable<2>,
+    expiring: PackedTable<3>,
     deadlines: Deadlines,
 }
 
@@ -36,12 +36,12 @@ fn expiry_of([_, _, expiry]: [&[u8]; 3]) -> i64 {
 }
 
 impl TimedTable {
-    pub(super) fn of(lasting: Packed<2>) -> TimedTable {
+    pub(super) fn of(lasting: PackedTable<2>) -> TimedTable {
         TimedTable { lasting, ..TimedTable::default() }
     }
 
     /// Removes and returns the fields without an expiry.
-    pub(super) fn take_lasting(&mut self) -> Packed<2> {
+    pub(super) fn take_lasting(&mut self) -> PackedTable<2> {
         std::mem::take(&mut self.lasting)
     }
 
@@ -80,7 +80,7 @@ impl TimedTable {
         self.expiring.share(name, 1).or_else(|| self.lasting.share(name, 1))
     }
 
-    /// See [`Packed::scan`]. A field is visited exactly once even if it moves between the tables.
+    /// See [`PackedTable::scan`]. A field is visited exactly once even if it moves between the tables.
     pub(super) fn scan(&self, cursor: u64, mut visit: impl FnMut(Field<'_>)) -> u64 {
         let span = self.lasting.span(cursor).min(self.expiring.span(cursor));
         self.lasting.scan_span(span, |record| visit(lasting_field(record)));
@@ -131,10 +131,10 @@ impl TimedTable {
         self.expiring.remove(name)
     }
 
-    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
-        self.lasting.defragment(mover);
-        self.expiring.defragment(mover);
-        self.deadlines.defragment(mover);
+    pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
+        self.lasting.defragment(defragmenter);
+        self.expiring.defragment(defragmenter);
+        self.deadlines.defragment(defragmenter);
     }
 }
 

@@ -19,9 +19,9 @@ pub(super) const REGISTER_BYTES: usize = REGISTERS * BITS / 8;
 const GROUPS: usize = REGISTERS / 4;
 
 /// The registers unpacked to one byte each, indexed by [`place_of`].
-pub(super) type Expanded = [u8; REGISTERS];
+pub(super) type UnpackedRegisters = [u8; REGISTERS];
 
-/// Returns a register's index in [`Expanded`], which holds the first register of every group, then the second, and so
+/// Returns a register's index in [`UnpackedRegisters`], which holds the first register of every group, then the second, and so
 /// on.
 #[inline]
 pub(super) fn place_of(index: usize) -> usize {
@@ -48,7 +48,7 @@ pub(super) fn raise(registers: &mut [u8], index: usize, rank: u8) -> bool {
 
 /// Increases each register in `raised` to its value in the dense `registers`.
 #[multiversion(targets("x86_64+avx2"))]
-pub fn merge(raised: &mut Expanded, registers: &[u8]) {
+pub fn merge(raised: &mut UnpackedRegisters, registers: &[u8]) {
     let groups: &[[u8; 3]] = &registers.as_chunks().0[..GROUPS];
     for group in 0..GROUPS {
         let [a, b, c] = groups[group];
@@ -70,7 +70,7 @@ pub(super) fn count(registers: &[u8], histogram: &mut Histogram) {
 
 /// Writes registers in the dense format.
 #[multiversion(targets("x86_64+avx2"))]
-pub fn pack(ranks: &Expanded, registers: &mut [u8]) {
+pub fn pack(ranks: &UnpackedRegisters, registers: &mut [u8]) {
     let groups: &mut [[u8; 3]] = &mut registers.as_chunks_mut().0[..GROUPS];
     for group in 0..GROUPS {
         let rank = |nth: usize| ranks[nth * GROUPS + group];

@@ -90,13 +90,13 @@ fn raise_sparse(
     max_bytes: usize,
 ) -> Result<bool, Corrupt> {
     match sparse::raise(hll, cursor, index, rank, max_bytes)? {
-        sparse::Raised::No => Ok(false),
-        sparse::Raised::Yes => {
+        sparse::RaiseOutcome::No => Ok(false),
+        sparse::RaiseOutcome::Yes => {
             // Invalidate the cached cardinality now, because the next element may fail.
             outdate(hll);
             Ok(true)
         }
-        sparse::Raised::DoesNotFit => {
+        sparse::RaiseOutcome::DoesNotFit => {
             make_dense(hll)?;
             dense::raise(&mut hll[HEADER_BYTES..], index, rank);
             Ok(true)
@@ -121,12 +121,12 @@ pub fn outdate(hll: &mut [u8]) {
 }
 
 /// Returns the cached cardinality, unless it is outdated.
-pub fn kept_cardinality(hll: &[u8]) -> Option<u64> {
+pub fn cached_cardinality(hll: &[u8]) -> Option<u64> {
     let kept = hll.get(CARDINALITY_AT..HEADER_BYTES)?.try_into().ok()?;
     Some(u64::from_le_bytes(kept)).filter(|_| hll[HEADER_BYTES - 1] & OUT_OF_DATE == 0)
 }
 
-pub fn keep_cardinality(hll: &mut [u8], cardinality: u64) {
+pub fn cache_cardinality(hll: &mut [u8], cardinality: u64) {
     hll[CARDINALITY_AT..HEADER_BYTES].copy_from_slice(&cardinality.to_le_bytes());
 }
 
@@ -156,7 +156,7 @@ fn place(element: &[u8]) -> (usize, u8) {
 }
 
 /// All registers with one byte each, for merging HyperLogLogs.
-pub struct Registers(dense::Expanded);
+pub struct Registers(dense::UnpackedRegisters);
 
 impl Default for Registers {
     fn default() -> Self {

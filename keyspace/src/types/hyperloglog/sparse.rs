@@ -134,7 +134,7 @@ impl Cursor {
     pub(super) const START: Cursor = Cursor { at: HEADER_BYTES, first: 0 };
 }
 
-pub(super) enum Raised {
+pub(super) enum RaiseOutcome {
     No,
     Yes,
     /// The dense encoding is necessary.
@@ -148,9 +148,9 @@ pub(super) fn raise(
     index: usize,
     rank: u8,
     max_bytes: usize,
-) -> Result<Raised, Corrupt> {
+) -> Result<RaiseOutcome, Corrupt> {
     if rank > RANK_MAX {
-        return Ok(Raised::DoesNotFit);
+        return Ok(RaiseOutcome::DoesNotFit);
     }
     let Cursor { mut at, mut first } = *cursor;
     let mut before = *cursor;
@@ -166,7 +166,7 @@ pub(super) fn raise(
         first += run.len;
     };
     if run.rank >= rank {
-        return Ok(Raised::No);
+        return Ok(RaiseOutcome::No);
     }
     let mut split = Split::default();
     split.push_run(run.rank, index - first);
@@ -174,11 +174,11 @@ pub(super) fn raise(
     split.push_run(run.rank, first + run.len - 1 - index);
     let len = hll.len() - run.bytes() + split.len;
     if split.len > run.bytes() && len > max_bytes {
-        return Ok(Raised::DoesNotFit);
+        return Ok(RaiseOutcome::DoesNotFit);
     }
     replace(hll, at, run.bytes(), split.as_slice());
     merge_from(hll, before.at);
-    Ok(Raised::Yes)
+    Ok(RaiseOutcome::Yes)
 }
 
 /// Replaces `old_len` bytes with `new`.

@@ -56,13 +56,13 @@ fn the_estimate_is_close() {
 #[test]
 fn the_cardinality_is_cached_until_it_is_outdated() {
     let mut hll = empty();
-    assert_eq!(kept_cardinality(&hll), Some(0));
+    assert_eq!(cached_cardinality(&hll), Some(0));
     add(&mut hll, b"a", 3000).unwrap();
-    assert_eq!(kept_cardinality(&hll), None);
-    keep_cardinality(&mut hll, 12);
-    assert_eq!(kept_cardinality(&hll), Some(12));
+    assert_eq!(cached_cardinality(&hll), None);
+    cache_cardinality(&mut hll, 12);
+    assert_eq!(cached_cardinality(&hll), Some(12));
     make_dense(&mut hll).unwrap();
-    assert_eq!(kept_cardinality(&hll), Some(12));
+    assert_eq!(cached_cardinality(&hll), Some(12));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The JSON value type, a wrapper around a document from the `json` crate.
 
 use super::value_type::ValueType;
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use json::{BlockMover, Value, View};
 use protocol::Module;
 
@@ -70,17 +70,17 @@ impl ValueType for JsonValue {
         1 + self.0.memory_bytes() / BYTES_PER_EFFORT
     }
 
-    fn defragment(&mut self, mover: &mut Mover) {
-        mover.part(|mover, from| self.0.defragment(mover, from as usize).map(|next| next as u128));
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) {
+        defragmenter.part(|defragmenter, from| self.0.defragment(defragmenter, from as usize).map(|next| next as u128));
     }
 }
 
-impl BlockMover for Mover {
+impl BlockMover for Defragmenter {
     fn must_move<T>(&mut self, content: &T, block_bytes: usize) -> bool {
-        Mover::must_move(self, content, block_bytes)
+        Defragmenter::must_move(self, content, block_bytes)
     }
 
     fn is_exhausted(&self) -> bool {
-        Mover::is_exhausted(self)
+        Defragmenter::is_exhausted(self)
     }
 }

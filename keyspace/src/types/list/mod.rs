@@ -12,7 +12,7 @@ pub use node::Node;
 pub use quicklist::Quicklist;
 
 use super::Limits;
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use crate::types::bytes::PackBytes;
 use crate::types::list::quicklist::NodeLimit;
 use crate::types::listpack::{Element, Listpack};
@@ -31,7 +31,7 @@ pub enum End {
 
 /// The position for LINSERT, relative to the pivot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Place {
+pub enum InsertSide {
     Before,
     After,
 }
@@ -129,10 +129,10 @@ impl ValueType for ListValue {
         }
     }
 
-    fn defragment(&mut self, mover: &mut Mover) {
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         match &mut self.repr {
-            Repr::Listpack(pack) => pack.defragment(mover),
-            Repr::Quicklist(list) => mover.boxed(list).defragment(mover),
+            Repr::Listpack(pack) => pack.defragment(defragmenter),
+            Repr::Quicklist(list) => defragmenter.boxed(list).defragment(defragmenter),
         }
     }
 
@@ -294,14 +294,14 @@ impl ListValue {
     }
 
     /// Inserts an element next to the first one that equals `pivot`. Returns `false` if there is none.
-    pub fn insert(&mut self, pivot: &[u8], place: Place, element: &[u8], limits: &Limits) -> bool {
+    pub fn insert(&mut self, pivot: &[u8], place: InsertSide, element: &[u8], limits: &Limits) -> bool {
         self.before_growing(element.len(), 1, limits);
         match &mut self.repr {
             Repr::Listpack(pack) => {
                 let Some(pos) = pack.find(pivot, 1) else { return false };
                 match place {
-                    Place::Before => pack.insert_before(pos, Element::of(element)),
-                    Place::After => {
+                    InsertSide::Before => pack.insert_before(pos, Element::of(element)),
+                    InsertSide::After => {
                         pack.insert_after(pos, Element::of(element));
                     }
                 }

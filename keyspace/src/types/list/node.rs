@@ -3,7 +3,7 @@
 //! Compressed nodes use the RDB format, so they can be saved as is. Readers decompress them into a temporary buffer.
 
 use super::End;
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use crate::types::chunk::{self, Chunk, Pos};
 use crate::types::listpack::{self, Element, Listpack};
 use crate::types::{counted, lzf};
@@ -390,16 +390,16 @@ impl DoubleEndedIterator for NodeIter<'_> {
 }
 
 impl Node {
-    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
+    pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         match &mut self.0 {
             Repr::Packed(packed) => {
-                if let Some(chunk) = mover.shared(&mut packed.chunk) {
-                    chunk.defragment(mover);
+                if let Some(chunk) = defragmenter.shared(&mut packed.chunk) {
+                    chunk.defragment(defragmenter);
                 }
             }
             Repr::Blob(blob) => {
-                if let Some(blob) = mover.shared(blob) {
-                    mover.bytes(&mut blob.bytes);
+                if let Some(blob) = defragmenter.shared(blob) {
+                    defragmenter.bytes(&mut blob.bytes);
                 }
             }
         }

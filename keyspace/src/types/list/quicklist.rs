@@ -5,8 +5,8 @@
 //! [`NodeLimit::memory_bytes`].
 
 use super::node::{Node, PackedNode, matches};
-use super::{End, Place};
-use crate::mover::Mover;
+use super::{End, InsertSide};
+use crate::defragmenter::Defragmenter;
 use crate::types::listpack::{self, Element, Listpack};
 use crate::types::{Limits, chunk, part_with_rank};
 use std::collections::VecDeque;
@@ -347,7 +347,7 @@ impl Quicklist {
             Some(_) => self.replace_by_node(at, node_of(element, limits, 0), limits),
             None if large => self.nodes[at.node] = Node::plain(element),
             None => {
-                self.insert_at(at, Place::After, element, limits);
+                self.insert_at(at, InsertSide::After, element, limits);
                 self.delete_at(at);
             }
         }
@@ -370,7 +370,7 @@ impl Quicklist {
     }
 
     /// Inserts an element next to the first one that equals `pivot`. Returns `false` if there is none.
-    pub fn insert(&mut self, pivot: &[u8], place: Place, element: &[u8], limits: &Limits) -> bool {
+    pub fn insert(&mut self, pivot: &[u8], place: InsertSide, element: &[u8], limits: &Limits) -> bool {
         let found = self.nodes.iter().enumerate().find_map(|(node, content)| {
             let offset = content.matches(End::Head, 1, pivot).pop()?;
             Some(Cursor { node, offset })
@@ -383,14 +383,14 @@ impl Quicklist {
     }
 
     /// Inserts an element next to `at`. Returns the range of nodes that may have changed.
-    fn insert_at(&mut self, at: Cursor, place: Place, element: &[u8], limits: &Limits) -> Range<usize> {
+    fn insert_at(&mut self, at: Cursor, place: InsertSide, element: &[u8], limits: &Limits) -> Range<usize> {
         self.len += 1;
         let compresses = self.compress_depth > 0;
         let (here, neighbour, at_edge) = match place {
-            Place::Before => (at.node, at.node.checked_sub(1), at.offset == 0),
-            Place::After => (at.node + 1, Some(at.node + 1), at.offset + 1 == self.nodes[at.node].len()),
+            InsertSide::Before => (at.node, at.node.checked_sub(1), at.offset == 0),
+            InsertSide::After => (at.node + 1, Some(at.node + 1), at.offset + 1 == self.nodes[at.node].len()),
         };
-        let offset = at.offset + usize::from(place == Place::After);
+        let offset = at.offset + usize::from(place == InsertSide::After);
         if try_insert(&mut self.nodes[at.node], offset, element, limits, compresses) {
             return at.node..at.node + 1;
         }
@@ -399,7 +399,7 @@ impl Quicklist {
             return around(at.node);
         }
         let is_inserted = neighbour.and_then(|index| self.nodes.get_mut(index)).is_some_and(|node| {
-            let index = if place == Place::Before { node.len() } else { 0 };
+            let index = if place == InsertSide::Before { node.len() } else { 0 };
             try_insert(node, index, element, limits, compresses)
         });
         if !is_inserted {
@@ -413,7 +413,7 @@ impl Quicklist {
         &mut self,
         node: usize,
         offset: usize,
-        place: Place,
+        place: InsertSide,
         element: &[u8],
         limits: &Limits,
     ) {
@@ -425,11 +425,11 @@ impl Quicklist {
             return;
         }
         match place {
-            Place::Before => head.insert(offset, Element::of(element)),
-            Place::After => tail.insert(0, Element::of(element)),
+            InsertSide::Before => head.insert(offset, Element::of(element)),
+            InsertSide::After => tail.insert(0, Element::of(element)),
         }
         self.nodes.insert(node + 1, tail.into());
-        self.merge_around(if place == Place::Before { node + 1 } else { node }, limits);
+        self.merge_around(if place == InsertSide::Before { node + 1 } else { node }, limits);
     }
 
     /// Merges small nodes around `center`: the two before it, the two after it, and then `center` with its
@@ -502,8 +502,8 @@ pub(super) fn remove_from_pack(pack: &mut Listpack, from: End, most: usize, text
 }
 
 impl Quicklist {
-    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
-        mover.once(|mover| mover.deque(&mut self.nodes));
-        mover.indices(self.nodes.len(), |mover, index| self.nodes[index].defragment(mover));
+    pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
+        defragmenter.once(|defragmenter| defragmenter.deque(&mut self.nodes));
+        defragmenter.indices(self.nodes.len(), |defragmenter, index| self.nodes[index].defragment(defragmenter));
     }
 }

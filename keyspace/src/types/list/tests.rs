@@ -83,7 +83,7 @@ fn apply(list: &mut ListValue, model: &mut VecDeque<Vec<u8>>, op: Op, limits: &L
         }
         Op::Insert(after, pivot, element) => {
             let at = model.iter().position(|present| *present == pivot);
-            let place = if after { Place::After } else { Place::Before };
+            let place = if after { InsertSide::After } else { InsertSide::Before };
             assert_eq!(list.insert(&pivot, place, &element, limits), at.is_some());
             if let Some(at) = at {
                 model.insert(at + usize::from(after), element);
@@ -194,7 +194,7 @@ fn a_failed_insert_can_change_the_encoding_as_in_redis() {
     let limits = tight(2);
     let mut list = ListValue::new();
     list.push_all(End::Tail, ["a", "b"], &limits);
-    assert!(!list.insert(b"missing", Place::Before, b"c", &limits));
+    assert!(!list.insert(b"missing", InsertSide::Before, b"c", &limits));
     assert_eq!(list.encoding_name(), "quicklist");
 }
 

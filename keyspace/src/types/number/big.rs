@@ -4,20 +4,20 @@ use std::cmp::Ordering;
 
 /// An arbitrary-precision unsigned integer. Words are stored least significant first, with no zero words at the end.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Big {
+pub(super) struct BigUint {
     words: Vec<u32>,
 }
 
-impl Big {
+impl BigUint {
     pub(super) fn from_u64(value: u64) -> Self {
-        let mut big = Big { words: vec![value as u32, (value >> 32) as u32] };
+        let mut big = BigUint { words: vec![value as u32, (value >> 32) as u32] };
         big.trim();
         big
     }
 
     /// Parses ASCII digits.
     pub(super) fn from_digits<'a>(digits: impl Iterator<Item = &'a u8>) -> Self {
-        let mut big = Big { words: Vec::new() };
+        let mut big = BigUint { words: Vec::new() };
         let (mut chunk, mut scale) = (0, 1);
         for &digit in digits {
             chunk = chunk * 10 + u32::from(digit - b'0');
@@ -89,7 +89,7 @@ impl Big {
     }
 
     /// Subtracts `other`, which must not exceed `self`.
-    fn subtract(&mut self, other: &Big) {
+    fn subtract(&mut self, other: &BigUint) {
         let mut borrow = 0;
         for (index, word) in self.words.iter_mut().enumerate() {
             let summand = other.words.get(index).map_or(0, |&word| i64::from(word));
@@ -101,7 +101,7 @@ impl Big {
     }
 
     /// Returns the quotient, which must fit into `bits` bits, and whether there is a remainder.
-    pub(super) fn divide(mut self, mut divisor: Big, bits: usize) -> (u128, bool) {
+    pub(super) fn divide(mut self, mut divisor: BigUint, bits: usize) -> (u128, bool) {
         let mut quotient = 0;
         divisor.shift_left(bits);
         for _ in 0..bits {
@@ -136,13 +136,13 @@ impl Big {
     }
 }
 
-impl PartialOrd for Big {
+impl PartialOrd for BigUint {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for Big {
+impl Ord for BigUint {
     fn cmp(&self, other: &Self) -> Ordering {
         let by_len = self.words.len().cmp(&other.words.len());
         by_len.then_with(|| self.words.iter().rev().cmp(other.words.iter().rev()))

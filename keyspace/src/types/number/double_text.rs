@@ -112,11 +112,11 @@ impl Digits {
     /// Returns the digits of a finite, positive double.
     fn of(value: f64) -> Self {
         let (fraction, exponent) = decompose(value);
-        let upper = Scaled::normalized(2 * fraction + 1, exponent - 1);
-        let lower = Scaled::lower_neighbour(fraction, exponent, upper.exponent);
+        let upper = ScaledFloat::normalized(2 * fraction + 1, exponent - 1);
+        let lower = ScaledFloat::lower_neighbour(fraction, exponent, upper.exponent);
         let (power, decimal_exponent) = power_for(upper.exponent);
 
-        let value = Scaled::normalized(fraction, exponent).times(power);
+        let value = ScaledFloat::normalized(fraction, exponent).times(power);
         let mut upper = upper.times(power);
         let mut lower = lower.times(power);
         // The product can be wrong by one unit, so make the interval smaller on both sides.
@@ -127,7 +127,7 @@ impl Digits {
 
     /// Returns a number between `lower` and `upper` with few digits, as close to `value` as possible with
     /// this number of digits.
-    fn between(value: Scaled, upper: Scaled, lower: u64, exponent: i32) -> Self {
+    fn between(value: ScaledFloat, upper: ScaledFloat, lower: u64, exponent: i32) -> Self {
         let mut digits = Digits { digits: [0; 20], len: 0, exponent };
         let to_value = upper.mantissa - value.mantissa;
         let mut delta = upper.mantissa - lower;
@@ -179,16 +179,16 @@ impl Digits {
 
 /// The number `mantissa` × 2^`exponent`.
 #[derive(Clone, Copy)]
-struct Scaled {
+struct ScaledFloat {
     mantissa: u64,
     exponent: i32,
 }
 
-impl Scaled {
+impl ScaledFloat {
     /// Returns the same number with the highest bit of the mantissa set.
     fn normalized(mantissa: u64, exponent: i32) -> Self {
         let shift = mantissa.leading_zeros();
-        Scaled { mantissa: mantissa << shift, exponent: exponent - shift as i32 }
+        ScaledFloat { mantissa: mantissa << shift, exponent: exponent - shift as i32 }
     }
 
     /// Returns the midpoint between this double and the next smaller one, scaled to `at_exponent`. Just below a power
@@ -196,14 +196,14 @@ impl Scaled {
     fn lower_neighbour(fraction: u64, exponent: i32, at_exponent: i32) -> Self {
         let shift = if fraction == HIDDEN_BIT { 2 } else { 1 };
         let mantissa = (fraction << shift) - 1;
-        Scaled { mantissa: mantissa << (exponent - shift - at_exponent), exponent: at_exponent }
+        ScaledFloat { mantissa: mantissa << (exponent - shift - at_exponent), exponent: at_exponent }
     }
 
     /// Returns the upper half of the product, rounded.
-    fn times(self, other: Scaled) -> Self {
+    fn times(self, other: ScaledFloat) -> Self {
         let product = u128::from(self.mantissa) * u128::from(other.mantissa);
         let rounded = (product + (1 << 63)) >> 64;
-        Scaled { mantissa: rounded as u64, exponent: self.exponent + other.exponent + 64 }
+        ScaledFloat { mantissa: rounded as u64, exponent: self.exponent + other.exponent + 64 }
     }
 }
 
@@ -222,7 +222,7 @@ fn decompose(value: f64) -> (u64, i32) {
 /// Returns a power of ten, and its exponent. Its product with a number of this binary exponent has an
 /// exponent between -60 and -32. If there are several such powers, the estimate determines which one is used,
 /// as in Redis.
-fn power_for(exponent: i32) -> (Scaled, i32) {
+fn power_for(exponent: i32) -> (ScaledFloat, i32) {
     const LOG10_OF_2: f64 = 0.301_029_995_663_981_14;
     let estimate = (-f64::from(exponent + POWERS.len() as i32) * LOG10_OF_2) as i32;
     let mut index = ((estimate - FIRST_EXPONENT) / STEP) as usize;
@@ -230,7 +230,7 @@ fn power_for(exponent: i32) -> (Scaled, i32) {
         let (mantissa, power_exponent) = POWERS[index];
         match exponent + power_exponent + 64 {
             -60..=-32 => {
-                let power = Scaled { mantissa, exponent: power_exponent };
+                let power = ScaledFloat { mantissa, exponent: power_exponent };
                 return (power, FIRST_EXPONENT + index as i32 * STEP);
             }
             ..-60 => index += 1,

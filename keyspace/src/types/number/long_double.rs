@@ -4,7 +4,7 @@
 //! Parsing, addition and printing round exactly like the x87 unit and glibc (to nearest, ties to even). So a
 //! counter has the same digits in Redis and here.
 
-use super::big::Big;
+use super::big::BigUint;
 use super::{HexNumber, hex_mantissa, special, split_digits, split_exponent, split_sign, strip_hex_prefix};
 
 /// The exponent of the lowest bit of the smallest subnormal number.
@@ -112,7 +112,7 @@ impl LongDouble {
         match self.magnitude {
             Magnitude::Infinite => out.extend_from_slice(b"inf"),
             Magnitude::Finite { mantissa, exponent } if exponent >= 0 => {
-                let mut integer = Big::from_u64(mantissa);
+                let mut integer = BigUint::from_u64(mantissa);
                 integer.shift_left(exponent as usize);
                 integer.append_digits(&mut out);
             }
@@ -217,7 +217,7 @@ fn parse_decimal(text: &[u8]) -> Option<Magnitude> {
     if let Some(magnitude) = parse_short(digits.integer.iter().chain(digits.fraction), exponent) {
         return Some(magnitude);
     }
-    let mut dividend = Big::from_digits(digits.integer.iter().chain(digits.fraction));
+    let mut dividend = BigUint::from_digits(digits.integer.iter().chain(digits.fraction));
     if dividend.is_zero() {
         return Some(Magnitude::Finite { mantissa: 0, exponent: 0 });
     }
@@ -226,7 +226,7 @@ fn parse_decimal(text: &[u8]) -> Option<Magnitude> {
     if !(-6000..6000).contains(&magnitude) {
         return None;
     }
-    let mut divisor = Big::from_u64(1);
+    let mut divisor = BigUint::from_u64(1);
     if exponent >= 0 {
         dividend.multiply_by_power_of_ten(exponent.unsigned_abs());
     } else {
@@ -250,7 +250,7 @@ fn parse_short<'a>(mut digits: impl Iterator<Item = &'a u8>, exponent: i32) -> O
 }
 
 /// Returns the rounded quotient of two nonzero numbers.
-fn divide(mut dividend: Big, mut divisor: Big) -> Magnitude {
+fn divide(mut dividend: BigUint, mut divisor: BigUint) -> Magnitude {
     // Scale the numbers so that the quotient has 66 or 67 bits.
     let shift = 66 + divisor.bit_len() as i32 - dividend.bit_len() as i32;
     if shift >= 0 {

@@ -1,6 +1,6 @@
 //! Builds a packed table in bulk. Inserting records one at a time would rewrite a bucket's block for each record.
 
-use super::{Block, Lens, MAX_BYTES, MAX_RECORDS, Packed, STEPS, split_record, tag_of};
+use super::{Block, EncodedLengths, MAX_BYTES, MAX_RECORDS, PackedTable, STEPS, split_record, tag_of};
 use crate::hash::hash;
 use crate::linear::bucket_of;
 
@@ -11,11 +11,11 @@ const BLOCK_HEADER_BYTES: usize = 4;
 pub(crate) struct Builder<const PARTS: usize> {
     /// All records, in the format of a bucket.
     bytes: Vec<u8>,
-    places: Vec<Place>,
+    places: Vec<RecordOffset>,
 }
 
 #[derive(Clone, Copy)]
-struct Place {
+struct RecordOffset {
     hash: u64,
     /// The offset of the record in `bytes`.
     start: usize,
@@ -24,19 +24,19 @@ struct Place {
 impl<const PARTS: usize> Builder<PARTS> {
     /// Adds a record. If a key is repeated, the first record wins.
     pub(crate) fn push(&mut self, parts: [&[u8]; PARTS]) {
-        self.places.push(Place { hash: hash(parts[0]), start: self.bytes.len() });
-        self.bytes.extend_from_slice(Lens::of(parts).as_slice());
+        self.places.push(RecordOffset { hash: hash(parts[0]), start: self.bytes.len() });
+        self.bytes.extend_from_slice(EncodedLengths::of(parts).as_slice());
         parts.iter().for_each(|part| self.bytes.extend_from_slice(part));
     }
 
-    pub(crate) fn build(mut self) -> Packed<PARTS> {
+    pub(crate) fn build(mut self) -> PackedTable<PARTS> {
         let pushed = self.places.len();
         let mut ends = self.sort_by_bucket();
         self.remove_duplicates(&ends);
         if self.places.len() < pushed {
             ends = self.sort_by_bucket();
         }
-        let mut table = Packed { len: self.places.len(), ..Packed::default() };
+        let mut table = PackedTable { len: self.places.len(), ..PackedTable::default() };
         let (mut records, mut start) = (Vec::new(), 0);
         for (index, end) in ends.into_iter().enumerate() {
             let places = self.places[start..end].iter();
@@ -50,7 +50,7 @@ impl<const PARTS: usize> Builder<PARTS> {
     }
 
     /// Returns a record and its key.
-    fn record(&self, place: &Place) -> (&[u8], &[u8]) {
+    fn record(&self, place: &RecordOffset) -> (&[u8], &[u8]) {
         let record = &self.bytes[place.start..];
         let (parts, len) = split_record::<PARTS>(record);
         (&record[..len], parts[0])
@@ -66,7 +66,7 @@ impl<const PARTS: usize> Builder<PARTS> {
     /// Sorts the records by bucket, and returns the end of each bucket.
     fn sort_by_bucket(&mut self) -> Vec<usize> {
         let count = self.bucket_count();
-        let bucket = |place: &Place| bucket_of(place.hash as usize, count);
+        let bucket = |place: &RecordOffset| bucket_of(place.hash as usize, count);
         let mut ends = vec![0; count];
         self.places.iter().for_each(|place| ends[bucket(place)] += 1);
         let mut start = 0;
@@ -85,13 +85,13 @@ impl<const PARTS: usize> Builder<PARTS> {
 
     /// Keeps only the first record for each key. Requires: the records are sorted by bucket.
     fn remove_duplicates(&mut self, ends: &[usize]) {
-        let mut kept: Vec<Place> = Vec::with_capacity(self.places.len());
+        let mut kept: Vec<RecordOffset> = Vec::with_capacity(self.places.len());
         let mut start = 0;
         for &end in ends {
             let first = kept.len();
             for place in &self.places[start..end] {
                 let is_same =
-                    |other: &Place| other.hash == place.hash && self.record(other).1 == self.record(place).1;
+                    |other: &RecordOffset| other.hash == place.hash && self.record(other).1 == self.record(place).1;
                 if !kept[first..].iter().any(is_same) {
                     kept.push(*place);
                 }

@@ -1,11 +1,11 @@
 //! Random members: SRANDMEMBER and SPOP.
 
 use super::{Repr, SetValue};
-use crate::types::flat::Flat;
+use crate::types::flat::FlatRecords;
 use crate::types::intset::Intset;
 use crate::types::listpack::Element;
 use crate::types::random::{Selection, distinct_indices};
-use crate::types::{Limits, Timed};
+use crate::types::{Limits, ExpiringFields};
 use std::collections::BTreeSet;
 
 /// If SPOP removes at least this many times as many members as it keeps, the set is rebuilt from the kept members.
@@ -15,7 +15,7 @@ impl SetValue {
     pub fn random(&self, rng: &mut fastrand::Rng) -> Option<Element<'_>> {
         match &self.repr {
             Repr::Intset(ints) => ints.get(rng.usize(..ints.len().max(1))).map(Element::Int),
-            Repr::Flat(flat) => flat.random(rng).map(|[member]| member),
+            Repr::FlatRecords(flat) => flat.random(rng).map(|[member]| member),
             Repr::Table(table) => table.random(rng).map(|[member]| Element::Bytes(member)),
             Repr::Fields(_) => self.stored().random(rng),
         }
@@ -23,7 +23,7 @@ impl SetValue {
 
     /// Returns `count` random members, which can include duplicates.
     pub fn random_with_repeats(&self, count: usize, rng: &mut fastrand::Rng) -> Vec<Element<'_>> {
-        if let Repr::Flat(flat) = &self.repr {
+        if let Repr::FlatRecords(flat) = &self.repr {
             let members: Vec<_> = flat.iter().map(|[member]| member).collect();
             return (0..count).filter_map(|_| rng.choice(&members).copied()).collect();
         }
@@ -37,7 +37,7 @@ impl SetValue {
                 let chosen = distinct_indices(ints.len(), count, rng);
                 chosen.into_iter().filter_map(|index| ints.get(index)).map(Element::Int).collect()
             }
-            Repr::Flat(flat) => {
+            Repr::FlatRecords(flat) => {
                 let mut selection = Selection::new(flat.len(), count);
                 flat.iter().map(|[member]| member).filter(|_| selection.takes_next(rng)).collect()
             }
@@ -108,7 +108,7 @@ impl SetValue {
                     ints.remove(value);
                 });
             }
-            Repr::Flat(flat) => flat.retain(|[member]| !is_chosen(member)),
+            Repr::FlatRecords(flat) => flat.retain(|[member]| !is_chosen(member)),
             Repr::Table(_) | Repr::Fields(_) => {}
         }
     }
@@ -118,7 +118,7 @@ impl SetValue {
         let mut rest = SetValue {
             repr: match &self.repr {
                 Repr::Intset(_) => Repr::Intset(Intset::new()),
-                _ => Repr::Flat(Flat::default()),
+                _ => Repr::FlatRecords(FlatRecords::default()),
             },
         };
         for member in &kept {

@@ -3,7 +3,7 @@
 //! | encoding | data | used |
 //! |---|---|---|
 //! | `intset` | sorted integers | for integers, up to set-max-intset-entries |
-//! | `listpack` | member, member … ([`Flat`]) | within the set-max-listpack limits |
+//! | `listpack` | member, member … ([`FlatRecords`]) | within the set-max-listpack limits |
 //! | `hashtable` | a table of members | otherwise |
 //! | as for a hash | a [hash with empty values](timed) | once any member has been given an expiry |
 //!
@@ -14,13 +14,13 @@ mod timed;
 
 pub use timed::LiveMembers;
 
-use super::flat::{self, Flat};
+use super::flat::{self, FlatRecords};
 use super::hash::{HashValue, Pairs};
 use super::number::{i64_text_len, parse_i64};
-use super::packed::{self, Builder, Packed};
+use super::packed::{self, Builder, PackedTable};
 use super::pairs::check_unique;
 use super::{Corrupt, Limits};
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use crate::types::bytes::PackBytes;
 use crate::types::intset::Intset;
 use crate::types::listpack::{Element, Listpack, MAX_SAFE_BYTES, int_entry_len};
@@ -36,8 +36,8 @@ pub struct SetValue {
 #[derive(Clone, Debug)]
 enum Repr {
     Intset(Intset),
-    Flat(Flat<1>),
-    Table(Box<Packed<1>>),
+    FlatRecords(FlatRecords<1>),
+    Table(Box<PackedTable<1>>),
     /// A hash with empty values, for members with expiries. Kept after the last expiry is removed, so a large set is
     /// converted only once.
     Fields(Box<HashValue>),
@@ -46,7 +46,7 @@ enum Repr {
 /// The encoding, for the RDB format. The members of a table are returned by [`SetValue::iter`].
 pub enum SetEncoding<'a> {
     Intset(&'a Intset),
-    Listpack(&'a Flat<1>),
+    Listpack(&'a FlatRecords<1>),
     Table,
 }
 
@@ -64,7 +64,7 @@ impl SetValue {
     pub fn encoding(&self) -> SetEncoding<'_> {
         match &self.repr {
             Repr::Intset(ints) => SetEncoding::Intset(ints),
-            Repr::Flat(flat) => SetEncoding::Listpack(flat),
+            Repr::FlatRecords(flat) => SetEncoding::Listpack(flat),
             Repr::Table(_) | Repr::Fields(_) => SetEncoding::Table,
         }
     }
@@ -72,7 +72,7 @@ impl SetValue {
     pub fn len(&self) -> usize {
         match &self.repr {
             Repr::Intset(ints) => ints.len(),
-            Repr::Flat(flat) => flat.len(),
+            Repr::FlatRecords(flat) => flat.len(),
             Repr::Table(table) => table.len(),
             Repr::Fields(fields) => fields.len(),
         }
@@ -81,7 +81,7 @@ impl SetValue {
     pub fn is_empty(&self) -> bool {
         match &self.repr {
             Repr::Intset(ints) => ints.is_empty(),
-            Repr::Flat(flat) => flat.is_empty(),
+            Repr::FlatRecords(flat) => flat.is_empty(),
             Repr::Table(table) => table.is_empty(),
             Repr::Fields(fields) => fields.is_empty(),
         }
@@ -94,7 +94,7 @@ impl ValueType for SetValue {
     fn encoding_name(&self) -> &'static str {
         match &self.repr {
             Repr::Intset(_) => "intset",
-            Repr::Flat(_) => "listpack",
+            Repr::FlatRecords(_) => "listpack",
             Repr::Table(_) => "hashtable",
             Repr::Fields(fields) => fields.encoding_name(),
         }
@@ -107,7 +107,7 @@ impl ValueType for SetValue {
     fn memory_bytes(&self) -> usize {
         match &self.repr {
             Repr::Intset(ints) => ints.capacity(),
-            Repr::Flat(flat) => flat.capacity(),
+            Repr::FlatRecords(flat) => flat.capacity(),
             Repr::Table(table) => table.memory_bytes(),
             Repr::Fields(fields) => size_of::<HashValue>() + fields.memory_bytes(),
         }
@@ -123,25 +123,25 @@ impl ValueType for SetValue {
 
     fn free_effort(&self) -> usize {
         match &self.repr {
-            Repr::Intset(_) | Repr::Flat(_) => 1,
+            Repr::Intset(_) | Repr::FlatRecords(_) => 1,
             Repr::Table(table) => table.block_count(),
             Repr::Fields(fields) => fields.free_effort(),
         }
     }
 
-    fn defragment(&mut self, mover: &mut Mover) {
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         match &mut self.repr {
-            Repr::Intset(intset) => intset.defragment(mover),
-            Repr::Flat(flat) => flat.defragment(mover),
-            Repr::Table(table) => mover.boxed(table).defragment(mover),
-            Repr::Fields(fields) => mover.boxed(fields).defragment(mover),
+            Repr::Intset(intset) => intset.defragment(defragmenter),
+            Repr::FlatRecords(flat) => flat.defragment(defragmenter),
+            Repr::Table(table) => defragmenter.boxed(table).defragment(defragmenter),
+            Repr::Fields(fields) => defragmenter.boxed(fields).defragment(defragmenter),
         }
     }
 
     fn pack(&self) -> Option<(Packing, Cow<'_, [u8]>)> {
         match &self.repr {
             Repr::Intset(ints) => Some((Packing::Intset, Cow::Borrowed(ints.pack_bytes()))),
-            Repr::Flat(flat) => Some((Packing::Set, Cow::Borrowed(flat.pack_bytes()))),
+            Repr::FlatRecords(flat) => Some((Packing::Set, Cow::Borrowed(flat.pack_bytes()))),
             Repr::Table(_) | Repr::Fields(_) => None,
         }
     }
@@ -151,7 +151,7 @@ impl FromPack for SetValue {
     fn from_pack(packing: Packing, bytes: PackBytes) -> Self {
         let repr = match packing {
             Packing::Intset => Repr::Intset(Intset::from_valid(bytes)),
-            _ => Repr::Flat(Flat::from_valid(bytes)),
+            _ => Repr::FlatRecords(FlatRecords::from_valid(bytes)),
         };
         SetValue { repr }
     }
@@ -181,7 +181,7 @@ impl SetValue {
     pub fn from_listpack(pack: Listpack, limits: &Limits) -> Result<Self, Corrupt> {
         check_unique(&pack, 1)?;
         let is_too_large = pack.len() > limits.set_max_listpack_entries;
-        let mut set = SetValue { repr: Repr::Flat(Flat::from_listpack(&pack)) };
+        let mut set = SetValue { repr: Repr::FlatRecords(FlatRecords::from_listpack(&pack)) };
         if is_too_large {
             set.convert_to_table();
         }
@@ -238,7 +238,7 @@ impl SetValue {
         self.repr = if hint <= limits.set_max_intset_entries && parse_i64(first).is_some() {
             Repr::Intset(Intset::new())
         } else if hint <= limits.set_max_listpack_entries {
-            Repr::Flat(Flat::default())
+            Repr::FlatRecords(FlatRecords::default())
         } else {
             Repr::Table(Box::default())
         };
@@ -248,7 +248,7 @@ impl SetValue {
     fn expect(&mut self, count: usize, limits: &Limits) {
         let is_too_large = match &self.repr {
             Repr::Intset(_) => count > limits.set_max_intset_entries,
-            Repr::Flat(_) => count > limits.set_max_listpack_entries,
+            Repr::FlatRecords(_) => count > limits.set_max_listpack_entries,
             Repr::Table(_) | Repr::Fields(_) => false,
         };
         if is_too_large {
@@ -270,9 +270,9 @@ impl SetValue {
         if !fits {
             return self.convert_to_table();
         }
-        let mut flat = Flat::default();
+        let mut flat = FlatRecords::default();
         ints.iter().for_each(|value| flat.push([Element::Int(value)]));
-        self.repr = Repr::Flat(flat);
+        self.repr = Repr::FlatRecords(flat);
     }
 }
 
@@ -309,13 +309,13 @@ impl SetValue {
             self.leave_intset(member, limits);
             // The limits were checked with this member, so it is added without another check.
             match &mut self.repr {
-                Repr::Flat(flat) => flat.push([Element::of(member)]),
+                Repr::FlatRecords(flat) => flat.push([Element::of(member)]),
                 Repr::Table(table) => return insert_in_table(table, member),
                 Repr::Intset(_) | Repr::Fields(_) => {}
             }
             return true;
         }
-        if let Repr::Flat(flat) = &mut self.repr {
+        if let Repr::FlatRecords(flat) = &mut self.repr {
             if flat.contains(member) {
                 return false;
             }
@@ -340,7 +340,7 @@ impl SetValue {
     pub fn contains(&self, member: &[u8]) -> bool {
         match &self.repr {
             Repr::Intset(ints) => parse_i64(member).is_some_and(|value| ints.contains(value)),
-            Repr::Flat(flat) => flat.contains(member),
+            Repr::FlatRecords(flat) => flat.contains(member),
             Repr::Table(table) => table.find(member).is_some(),
             Repr::Fields(fields) => fields.contains(member),
         }
@@ -365,7 +365,7 @@ impl SetValue {
     pub fn remove(&mut self, member: &[u8]) -> bool {
         match &mut self.repr {
             Repr::Intset(ints) => parse_i64(member).is_some_and(|value| ints.remove(value)),
-            Repr::Flat(flat) => flat.remove(member),
+            Repr::FlatRecords(flat) => flat.remove(member),
             Repr::Table(table) => table.remove(member),
             Repr::Fields(fields) => fields.remove(member),
         }
@@ -374,7 +374,7 @@ impl SetValue {
     pub fn iter(&self) -> Members<'_> {
         Members(match &self.repr {
             Repr::Intset(ints) => MembersRepr::Intset(ints, 0),
-            Repr::Flat(flat) => MembersRepr::Flat(flat.iter()),
+            Repr::FlatRecords(flat) => MembersRepr::FlatRecords(flat.iter()),
             Repr::Table(table) => MembersRepr::Table(table.iter()),
             Repr::Fields(fields) => MembersRepr::Fields(fields.iter()),
         })
@@ -398,7 +398,7 @@ pub struct Members<'a>(MembersRepr<'a>);
 
 enum MembersRepr<'a> {
     Intset(&'a Intset, usize),
-    Flat(flat::Iter<'a, 1>),
+    FlatRecords(flat::Iter<'a, 1>),
     Table(packed::Iter<'a, 1>),
     Fields(Pairs<'a>),
 }
@@ -412,7 +412,7 @@ impl<'a> Iterator for Members<'a> {
                 *index += 1;
                 ints.get(*index - 1).map(Element::Int)
             }
-            MembersRepr::Flat(iter) => iter.next().map(|[member]| member),
+            MembersRepr::FlatRecords(iter) => iter.next().map(|[member]| member),
             MembersRepr::Table(iter) => iter.next().map(|[member]| Element::Bytes(member)),
             MembersRepr::Fields(iter) => iter.next().map(|(member, _)| member),
         }
@@ -420,7 +420,7 @@ impl<'a> Iterator for Members<'a> {
 }
 
 /// Adds a member to a table. Returns `false` if it exists.
-fn insert_in_table(table: &mut Packed<1>, member: &[u8]) -> bool {
+fn insert_in_table(table: &mut PackedTable<1>, member: &[u8]) -> bool {
     table.find(member).is_none() && table.insert([member])
 }
 

@@ -3,7 +3,7 @@
 use super::{Members, MembersRepr, Repr, SetValue};
 use crate::types::hash::{HashValue, LiveFields, Pair};
 use crate::types::listpack::Element;
-use crate::types::{Limits, Timed};
+use crate::types::{Limits, ExpiringFields};
 
 /// Returns the encoding limits for the hash that backs a set.
 pub(super) fn of_fields(limits: &Limits) -> Limits {
@@ -37,7 +37,7 @@ impl SetValue {
     }
 }
 
-impl Timed for SetValue {
+impl ExpiringFields for SetValue {
     #[inline]
     fn timed_fields(&self) -> Option<&HashValue> {
         if let Repr::Fields(fields) = &self.repr { fields.timed_fields() } else { None }

@@ -1,11 +1,11 @@
 //! Consumer groups: the consumers, the last delivered ID, and the entries that were delivered but not
 //! acknowledged.
 
-use super::names::Names;
-use super::queue::Queue;
+use super::names::NameMap;
+use super::queue::ClaimQueue;
 use super::{MAX_COUNT, StreamId};
-use crate::mover::Mover;
-use crate::types::ordered::Ordered;
+use crate::defragmenter::Defragmenter;
+use crate::types::ordered::OrderedMap;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
@@ -13,7 +13,7 @@ use std::ops::RangeInclusive;
 pub type ConsumerId = u32;
 
 /// The placeholder owner of a pending entry that XNACK has released.
-const NOBODY: ConsumerId = ConsumerId::MAX;
+const NO_OWNER: ConsumerId = ConsumerId::MAX;
 const UNKNOWN: i64 = -1;
 
 /// A consumer group.
@@ -25,29 +25,29 @@ pub struct Group {
     pub(super) last_id: StreamId,
     /// Can be [`UNKNOWN`].
     entries_read: i64,
-    pending: Ordered<StreamId, Pending>,
-    names: Names<ConsumerId>,
+    pending: OrderedMap<StreamId, PendingEntry>,
+    names: NameMap<ConsumerId>,
     /// The consumers by index.
     consumers: Vec<Option<Consumer>>,
     /// The indices of removed consumers, which are used again.
     free_ids: Vec<ConsumerId>,
-    queue: Option<Box<Queue>>,
+    queue: Option<Box<ClaimQueue>>,
 }
 
 /// An entry that was delivered, but not acknowledged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Pending {
+pub struct PendingEntry {
     pub delivery_time_ms: i64,
     pub delivery_count: u64,
     owner: ConsumerId,
     /// Orders entries with the same delivery time in the group's queue. 0 if there is no queue.
-    pub(super) turn: u32,
+    pub(super) sequence: u32,
 }
 
-impl Pending {
+impl PendingEntry {
     /// Whether XNACK has taken the entry from its consumer. Its delivery time is 0 then.
     pub fn is_released(&self) -> bool {
-        self.owner == NOBODY
+        self.owner == NO_OWNER
     }
 }
 
@@ -58,7 +58,7 @@ pub struct Consumer {
     pub seen_time_ms: i64,
     /// The time of the last successful read or claim.
     pub active_time_ms: Option<i64>,
-    pending: Ordered<StreamId>,
+    pending: OrderedMap<StreamId>,
 }
 
 impl Consumer {
@@ -132,7 +132,7 @@ impl Group {
             name: name.into(),
             seen_time_ms: now_ms,
             active_time_ms: None,
-            pending: Ordered::default(),
+            pending: OrderedMap::default(),
         };
         let id = match self.free_ids.pop() {
             Some(free) => free as usize,
@@ -185,17 +185,17 @@ impl Group {
         self.pending.first_key().zip(self.pending.last_key())
     }
 
-    pub fn pending(&self, id: StreamId) -> Option<&Pending> {
+    pub fn pending(&self, id: StreamId) -> Option<&PendingEntry> {
         self.pending.get(id)
     }
 
     /// Returns the name of the consumer to which a pending entry belongs; empty if it is released.
-    pub fn owner(&self, pending: &Pending) -> &[u8] {
+    pub fn owner(&self, pending: &PendingEntry) -> &[u8] {
         self.by_id(pending.owner).map_or(&[], Consumer::name)
     }
 
     /// Returns the pending entries in a range, in order. The range can be empty.
-    pub fn pending_in(&self, ids: RangeInclusive<StreamId>) -> impl Iterator<Item = (StreamId, &Pending)> {
+    pub fn pending_in(&self, ids: RangeInclusive<StreamId>) -> impl Iterator<Item = (StreamId, &PendingEntry)> {
         self.pending.range(ids)
     }
 
@@ -204,7 +204,7 @@ impl Group {
         &'a self,
         consumer: &'a Consumer,
         ids: RangeInclusive<StreamId>,
-    ) -> impl Iterator<Item = (StreamId, &'a Pending)> {
+    ) -> impl Iterator<Item = (StreamId, &'a PendingEntry)> {
         consumer.pending.range(ids).filter_map(|(id, ())| Some((id, self.pending.get(id)?)))
     }
 
@@ -229,7 +229,7 @@ impl Group {
         delivery_time_ms: i64,
         delivery_count: u64,
     ) {
-        let pending = Pending { delivery_time_ms, delivery_count, owner, turn: 0 };
+        let pending = PendingEntry { delivery_time_ms, delivery_count, owner, sequence: 0 };
         let before = match &mut self.queue {
             None => self.pending.insert(id, pending),
             Some(queue) => queue.set(&mut self.pending, id, pending),
@@ -248,7 +248,7 @@ impl Group {
     pub(super) fn deliver_again(&mut self, id: StreamId, now_ms: i64) {
         let Some(pending) = self.pending.get(id) else { return };
         let delivery_count = (pending.delivery_count + 1).min(MAX_COUNT);
-        let again = Pending { delivery_time_ms: now_ms, delivery_count, ..*pending };
+        let again = PendingEntry { delivery_time_ms: now_ms, delivery_count, ..*pending };
         match &mut self.queue {
             None => drop(self.pending.insert(id, again)),
             Some(queue) => drop(queue.set(&mut self.pending, id, again)),
@@ -258,7 +258,7 @@ impl Group {
     /// Takes an entry from its consumer, or makes it pending without one. It becomes the last released entry.
     pub fn release(&mut self, id: StreamId, delivery_count: u64) {
         self.queue.get_or_insert_default();
-        self.assign(id, NOBODY, 0, delivery_count.min(MAX_COUNT));
+        self.assign(id, NO_OWNER, 0, delivery_count.min(MAX_COUNT));
     }
 
     pub fn released_len(&self) -> usize {
@@ -266,13 +266,13 @@ impl Group {
     }
 
     /// Returns the released entries, in the order of their release.
-    pub fn released(&self) -> impl Iterator<Item = (StreamId, &Pending)> {
+    pub fn released(&self) -> impl Iterator<Item = (StreamId, &PendingEntry)> {
         let ids = self.queue.iter().flat_map(|queue| queue.released());
         ids.filter_map(|id| Some((id, self.pending.get(id)?)))
     }
 
     /// Returns the queue of all pending entries, and builds it if necessary.
-    pub(super) fn queue(&mut self) -> &mut Queue {
+    pub(super) fn queue(&mut self) -> &mut ClaimQueue {
         let queue = self.queue.get_or_insert_default();
         queue.add_owned(&self.pending);
         queue
@@ -389,26 +389,26 @@ impl Group {
     /// starting at (0, 0). Returns the next position, or `None` when done.
     pub(super) fn defragment_leaf(
         &mut self,
-        mover: &mut Mover,
+        defragmenter: &mut Defragmenter,
         (index, rank): (usize, usize),
     ) -> Option<(usize, usize)> {
         /// Tree 0 is the group's pending list, and 1 and 2 belong to the claim queue. The consumers' trees follow.
         const FIRST_CONSUMER: usize = 3;
         if (index, rank) == (0, 0) {
-            self.names.defragment(mover);
-            mover.vec(&mut self.consumers);
-            mover.vec(&mut self.free_ids);
+            self.names.defragment(defragmenter);
+            defragmenter.vec(&mut self.consumers);
+            defragmenter.vec(&mut self.free_ids);
         }
         let next_rank = match index {
-            0 => self.pending.defragment_leaf(mover, rank),
+            0 => self.pending.defragment_leaf(defragmenter, rank),
             1 | 2 => {
-                self.queue.as_mut().and_then(|queue| queue.sets_mut()[index - 1].defragment_leaf(mover, rank))
+                self.queue.as_mut().and_then(|queue| queue.sets_mut()[index - 1].defragment_leaf(defragmenter, rank))
             }
             _ => self.consumers.get_mut(index - FIRST_CONSUMER)?.as_mut().and_then(|consumer| {
                 if rank == 0 {
-                    mover.bytes(&mut consumer.name);
+                    defragmenter.bytes(&mut consumer.name);
                 }
-                consumer.pending.defragment_leaf(mover, rank)
+                consumer.pending.defragment_leaf(defragmenter, rank)
             }),
         };
         Some(next_rank.map_or((index + 1, 0), |rank| (index, rank)))

@@ -7,7 +7,7 @@
 //! **Invariant:** the lag is the number of entries that the group can still read, or unknown. Only ENTRIESREAD
 //! with a wrong number can break this, until the group has read the last entry.
 
-use super::{Group, Inner, StreamId, StreamMarks, StreamValue, forward};
+use super::{Group, Inner, StreamId, StreamMetadata, StreamValue, forward};
 
 impl StreamValue {
     /// Returns the position of an ID, if it is known without counting.
@@ -45,7 +45,7 @@ impl StreamValue {
 
 impl Group {
     /// Records that the group has read its next `count` entries, of which `id` is the last.
-    pub(super) fn advance(&mut self, id: StreamId, count: usize, marks: &StreamMarks) {
+    pub(super) fn advance(&mut self, id: StreamId, count: usize, marks: &StreamMetadata) {
         let position = if id == marks.last_id {
             Some(marks.added())
         } else {
@@ -55,7 +55,7 @@ impl Group {
     }
 
     /// Returns the position of the last delivered ID, if it is known without counting.
-    fn position(&self, marks: &StreamMarks) -> Option<i64> {
+    fn position(&self, marks: &StreamMetadata) -> Option<i64> {
         let has_lost_unread = self.last_id < marks.first_id || self.last_id < marks.max_deleted_id;
         let possible = marks.removed()..=marks.added();
         let stored = self.entries_read().filter(|read| !has_lost_unread && possible.contains(read));
@@ -63,7 +63,7 @@ impl Group {
     }
 }
 
-impl StreamMarks {
+impl StreamMetadata {
     fn added(&self) -> i64 {
         i64::try_from(self.entries_added).unwrap_or(i64::MAX)
     }

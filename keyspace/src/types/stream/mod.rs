@@ -19,18 +19,18 @@ mod radix;
 mod read;
 mod references;
 
-pub use group::{Consumer, ConsumerId, Group, GroupCorrupt, GroupLoader, Pending};
+pub use group::{Consumer, ConsumerId, Group, GroupCorrupt, GroupLoader, PendingEntry};
 pub use id::{IdError, NewId, StreamId};
 pub use idempotency::{Idempotency, IdmpCounters, IdmpLimits, Message, content_id};
 pub use node::{Entry, Fields, Node};
-pub use read::{AutoClaim, AutoClaimed, Claim, Claimed, Gone, Release};
-pub use references::{Acknowledged, References, Trimmed};
+pub use read::{AutoClaimOptions, AutoClaimResult, ClaimOptions, ClaimOutcome, DeletedEntry, NackMode};
+pub use references::{AcksByGroup, ReferencePolicy, TrimResult};
 
 use super::{Corrupt, Limits};
-use crate::mover::{MAX_TREE_LEN, Mover};
+use crate::defragmenter::{MAX_TREE_LEN, Defragmenter};
 use crate::types::listpack::Listpack;
 use crate::types::value_type::ValueType;
-use names::Names;
+use names::NameMap;
 use nodes::{NodeRange, Nodes};
 use std::fmt;
 use std::iter::{Peekable, Rev};
@@ -56,15 +56,15 @@ struct Inner {
     nodes: Nodes,
     /// The number of nodes that the radix tree of Redis would have.
     radix_nodes: u64,
-    groups: Names<Box<Group>>,
-    marks: StreamMarks,
+    groups: NameMap<Box<Group>>,
+    marks: StreamMetadata,
     /// `None` means default limits and no records.
     idempotency: Option<Box<Idempotency>>,
 }
 
 /// The metadata of a stream.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub struct StreamMarks {
+pub struct StreamMetadata {
     /// The number of entries.
     pub len: u64,
     /// The ID of the entry that was added last, even if it was deleted.
@@ -188,7 +188,7 @@ impl StreamValue {
         self.inner.marks.len == 0
     }
 
-    pub fn marks(&self) -> &StreamMarks {
+    pub fn marks(&self) -> &StreamMetadata {
         &self.inner.marks
     }
 }
@@ -236,25 +236,25 @@ impl ValueType for StreamValue {
     }
 
     /// IDMP records are not moved, because they are short-lived.
-    fn defragment(&mut self, mover: &mut Mover) {
-        let Inner { nodes, groups, .. } = mover.boxed(&mut self.inner);
-        mover.once(|mover| nodes.defragment(mover));
-        mover.part(|mover, at| {
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) {
+        let Inner { nodes, groups, .. } = defragmenter.boxed(&mut self.inner);
+        defragmenter.once(|defragmenter| nodes.defragment(defragmenter));
+        defragmenter.part(|defragmenter, at| {
             let mut rest = nodes.range_mut(StreamId { ms: (at >> 64) as u64, seq: at as u64 }..);
-            if let Some(node) = mover.shared(rest.next()?.1) {
-                node.defragment(mover);
+            if let Some(node) = defragmenter.shared(rest.next()?.1) {
+                node.defragment(defragmenter);
             }
             rest.next().map(|(id, _)| u128::from(id.ms) << 64 | u128::from(id.seq))
         });
-        mover.once(|mover| groups.defragment(mover));
+        defragmenter.once(|defragmenter| groups.defragment(defragmenter));
         // The position packs a group number, the number of one of that group's trees, and a rank in that tree.
-        mover.part(|mover, at| {
+        defragmenter.part(|defragmenter, at| {
             let (number, position) = ((at >> 96) as usize, ((at >> 64) as u32 as usize, at as u64 as usize));
-            mover.spend(number / 16);
+            defragmenter.spend(number / 16);
             let group = groups.values_mut().take(MAX_TREE_LEN).nth(number)?;
-            let group = if position == (0, 0) { mover.boxed(group) } else { group };
+            let group = if position == (0, 0) { defragmenter.boxed(group) } else { group };
             let (number, (index, rank)) =
-                group.defragment_leaf(mover, position).map_or((number + 1, (0, 0)), |next| (number, next));
+                group.defragment_leaf(defragmenter, position).map_or((number + 1, (0, 0)), |next| (number, next));
             Some((number as u128) << 96 | (index as u128) << 64 | rank as u128)
         });
     }
@@ -461,9 +461,9 @@ impl StreamValue {
         self.range(id, id).next()
     }
 
-    /// Returns a [`Finder`] for many entries.
-    pub fn finder(&self) -> Finder<'_> {
-        Finder::new(&self.inner.nodes)
+    /// Returns a [`EntryFinder`] for many entries.
+    pub fn finder(&self) -> EntryFinder<'_> {
+        EntryFinder::new(&self.inner.nodes)
     }
 
     pub fn first_entry(&self) -> Option<Entry<'_>> {
@@ -511,7 +511,7 @@ impl<'a> Iterator for ForwardNodes<'a> {
 
 /// Looks up entries in ascending ID order. Each lookup resumes where the last one ended, so each node is scanned only
 /// once.
-pub struct Finder<'a> {
+pub struct EntryFinder<'a> {
     nodes: &'a Nodes,
     /// The rest of the current node.
     entries: Option<Peekable<node::Entries<'a>>>,
@@ -519,9 +519,9 @@ pub struct Finder<'a> {
     ids: (Bound<StreamId>, Bound<StreamId>),
 }
 
-impl<'a> Finder<'a> {
+impl<'a> EntryFinder<'a> {
     fn new(nodes: &'a Nodes) -> Self {
-        Finder { nodes, entries: None, ids: (Bound::Unbounded, Bound::Unbounded) }
+        EntryFinder { nodes, entries: None, ids: (Bound::Unbounded, Bound::Unbounded) }
     }
 
     pub fn find(&mut self, id: StreamId) -> Option<Entry<'a>> {
@@ -693,7 +693,7 @@ impl StreamValue {
     pub fn from_nodes(
         nodes: impl IntoIterator<Item = (StreamId, Node)>,
         last_id: StreamId,
-        marks: Option<StreamMarks>,
+        marks: Option<StreamMetadata>,
     ) -> Result<Self, Corrupt> {
         let mut stream = StreamValue::new();
         let mut newest = None;
@@ -718,10 +718,10 @@ impl StreamValue {
         }
         let len = stream.inner.marks.len;
         match marks {
-            Some(marks) => stream.inner.marks = StreamMarks { len, last_id, ..marks },
+            Some(marks) => stream.inner.marks = StreamMetadata { len, last_id, ..marks },
             None => {
                 stream.inner.marks =
-                    StreamMarks { len, last_id, entries_added: len, ..StreamMarks::default() };
+                    StreamMetadata { len, last_id, entries_added: len, ..StreamMetadata::default() };
                 stream.find_first();
             }
         }

@@ -1,8 +1,8 @@
 //! A sorted map keyed by group or consumer name. Small maps use a `Vec`, because a `BTreeMap` node always has room for
 //! eleven items.
 
-use crate::mover::{Mover, is_name_sparse};
-use Names::{Few, Many};
+use crate::defragmenter::{Defragmenter, is_name_sparse};
+use NameMap::{Few, Many};
 use std::collections::BTreeMap;
 use std::ops::{Bound, RangeBounds};
 
@@ -11,14 +11,14 @@ const MAX_FEW: usize = 8;
 type Named<V> = (Box<[u8]>, V);
 
 #[derive(Clone, Debug)]
-pub(super) enum Names<V> {
+pub(super) enum NameMap<V> {
     /// Sorted by name.
     Few(Vec<Named<V>>),
     Many(BTreeMap<Box<[u8]>, V>),
 }
 
-impl<V> Default for Names<V> {
-    fn default() -> Names<V> {
+impl<V> Default for NameMap<V> {
+    fn default() -> NameMap<V> {
         Few(Vec::new())
     }
 }
@@ -27,7 +27,7 @@ fn place<V>(few: &[Named<V>], name: &[u8]) -> Result<usize, usize> {
     few.binary_search_by(|(held, _)| (**held).cmp(name))
 }
 
-impl<V> Names<V> {
+impl<V> NameMap<V> {
     pub(super) fn len(&self) -> usize {
         match self {
             Few(few) => few.len(),
@@ -106,14 +106,14 @@ impl<V> Names<V> {
     }
 
     /// Moves the map and its names, but not what the values point to.
-    pub(super) fn defragment(&mut self, mover: &mut Mover) {
+    pub(super) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         match self {
             Few(few) => {
-                mover.vec(few);
-                few.iter_mut().for_each(|(name, _)| mover.bytes(name));
+                defragmenter.vec(few);
+                few.iter_mut().for_each(|(name, _)| defragmenter.bytes(name));
             }
             Many(many) => {
-                if mover.must_move_tree(many.len(), |is_sparse| {
+                if defragmenter.must_move_tree(many.len(), |is_sparse| {
                     many.keys().any(|name| is_name_sparse(name, is_sparse))
                 }) {
                     *many =
@@ -132,7 +132,7 @@ mod tests {
     fn behaves_like_a_sorted_map() {
         for seed in 0..50 {
             let mut rng = fastrand::Rng::with_seed(seed);
-            let (mut names, mut model) = (Names::default(), BTreeMap::<Vec<u8>, u32>::new());
+            let (mut names, mut model) = (NameMap::default(), BTreeMap::<Vec<u8>, u32>::new());
             for step in 0..400 {
                 let name = &[rng.u8(..12)][..];
                 if step % 100 < 50 && rng.u8(..5) > 0 {

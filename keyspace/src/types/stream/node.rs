@@ -14,7 +14,7 @@
 //! nodes end (XINFO, XTRIM with `~`), so the size of this listpack decides when a node is full.
 
 use super::StreamId;
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use crate::types::chunk::{self, Chunk, Pos, take_element, write_element};
 use crate::types::listpack::{self, Element, Listpack, int_entry_len};
 use crate::types::{Corrupt, Limits, varint};
@@ -429,7 +429,7 @@ fn copy<'a>(iter: &mut listpack::Iter<'a>, count: usize, entry: &mut EntryWriter
 }
 
 impl Node {
-    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
-        self.chunk.defragment(mover);
+    pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
+        self.chunk.defragment(defragmenter);
     }
 }

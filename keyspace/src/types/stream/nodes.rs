@@ -2,7 +2,7 @@
 //! streams do not allocate a tree node with room for eleven.
 
 use super::{Node, StreamId};
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use std::collections::{BTreeMap, btree_map};
 use std::iter::Chain;
 use std::ops::RangeBounds;
@@ -75,7 +75,7 @@ impl Nodes {
     }
 
     /// Moves the map, but not the nodes.
-    pub(super) fn defragment(&mut self, mover: &mut Mover) {
-        mover.map(&mut self.earlier);
+    pub(super) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
+        defragmenter.map(&mut self.earlier);
     }
 }

@@ -4,45 +4,45 @@
 //! A group builds its queue at the first XNACK or CLAIM, so other groups do not pay for it. Until the first CLAIM, the
 //! queue has only the released entries.
 
-use super::{Pending, StreamId};
-use crate::types::ordered::Ordered;
+use super::{PendingEntry, StreamId};
+use crate::types::ordered::OrderedMap;
 
 /// The sort key of a pending entry in the queue. Field order determines the derived ordering.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Place {
+pub(super) struct QueueKey {
     is_owned: bool,
     pub delivery_time_ms: i64,
-    turn: u32,
+    sequence: u32,
     pub id: StreamId,
 }
 
-impl Place {
-    fn of(id: StreamId, pending: &Pending) -> Place {
+impl QueueKey {
+    fn of(id: StreamId, pending: &PendingEntry) -> QueueKey {
         let (is_owned, delivery_time_ms) = (!pending.is_released(), pending.delivery_time_ms);
-        Place { is_owned, delivery_time_ms, turn: pending.turn, id }
+        QueueKey { is_owned, delivery_time_ms, sequence: pending.sequence, id }
     }
 }
 
 /// **Invariant:** each released entry is in exactly one of the two sets. With `has_owned`, so is each other pending entry.
 #[derive(Clone, Default, Debug)]
-pub(super) struct Queue {
-    waiting: Ordered<Place>,
+pub(super) struct ClaimQueue {
+    waiting: OrderedMap<QueueKey>,
     /// Entries that were found to be deleted from the stream. They stay pending, but CLAIM does not visit them again.
-    deleted: Ordered<Place>,
+    deleted: OrderedMap<QueueKey>,
     has_owned: bool,
-    last_turn: u32,
+    last_sequence: u32,
     released: usize,
 }
 
-impl Queue {
+impl ClaimQueue {
     /// Adds the entries owned by consumers, unless that has already been done.
-    pub(super) fn add_owned(&mut self, all: &Ordered<StreamId, Pending>) {
+    pub(super) fn add_owned(&mut self, all: &OrderedMap<StreamId, PendingEntry>) {
         if !std::mem::replace(&mut self.has_owned, true) {
             let mut places = Vec::with_capacity(all.len());
-            places.extend(all.iter().map(|(id, pending)| (Place::of(id, pending), ())));
+            places.extend(all.iter().map(|(id, pending)| (QueueKey::of(id, pending), ())));
             // The stable sort is fast here, because most entries are already in order.
             places.sort();
-            self.waiting = Ordered::from_sorted(&places);
+            self.waiting = OrderedMap::from_sorted(&places);
         }
     }
 
@@ -50,42 +50,42 @@ impl Queue {
     #[inline(never)]
     pub(super) fn set(
         &mut self,
-        all: &mut Ordered<StreamId, Pending>,
+        all: &mut OrderedMap<StreamId, PendingEntry>,
         id: StreamId,
-        mut pending: Pending,
-    ) -> Option<Pending> {
-        if self.last_turn == u32::MAX {
+        mut pending: PendingEntry,
+    ) -> Option<PendingEntry> {
+        if self.last_sequence == u32::MAX {
             self.renumber(all);
         }
-        self.last_turn += 1;
-        pending.turn = self.last_turn;
+        self.last_sequence += 1;
+        pending.sequence = self.last_sequence;
         let before = all.insert(id, pending).inspect(|before| self.remove(id, before));
         self.released += usize::from(pending.is_released());
         if self.has_owned || pending.is_released() {
-            self.waiting.insert(Place::of(id, &pending), ());
+            self.waiting.insert(QueueKey::of(id, &pending), ());
         }
         before
     }
 
     /// Reassigns the tie-breaking sequence numbers from 0, preserving order, to avoid overflow.
     #[cold]
-    fn renumber(&mut self, pending: &mut Ordered<StreamId, Pending>) {
+    fn renumber(&mut self, pending: &mut OrderedMap<StreamId, PendingEntry>) {
         self.add_owned(pending);
-        let places: Vec<Place> = self.all().collect();
-        (self.waiting, self.deleted, self.last_turn) = (Ordered::default(), Ordered::default(), 0);
+        let places: Vec<QueueKey> = self.all().collect();
+        (self.waiting, self.deleted, self.last_sequence) = (OrderedMap::default(), OrderedMap::default(), 0);
         for place in places {
-            let turn = self.last_turn;
-            self.last_turn = (turn + 1).min(u32::MAX - 1);
+            let sequence = self.last_sequence;
+            self.last_sequence = (sequence + 1).min(u32::MAX - 1);
             if let Some(mut renumbered) = pending.get(place.id).copied() {
-                renumbered.turn = turn;
+                renumbered.sequence = sequence;
                 pending.insert(place.id, renumbered);
             }
-            self.waiting.insert(Place { turn, ..place }, ());
+            self.waiting.insert(QueueKey { sequence, ..place }, ());
         }
     }
 
     /// Returns the entries of both sets, in order.
-    fn all(&self) -> impl Iterator<Item = Place> {
+    fn all(&self) -> impl Iterator<Item = QueueKey> {
         let mut waiting = self.waiting().peekable();
         let mut deleted = self.deleted.iter().map(|(place, ())| place).peekable();
         std::iter::from_fn(move || {
@@ -96,21 +96,21 @@ impl Queue {
         })
     }
 
-    pub(super) fn remove(&mut self, id: StreamId, pending: &Pending) {
+    pub(super) fn remove(&mut self, id: StreamId, pending: &PendingEntry) {
         self.released -= usize::from(pending.is_released());
-        let place = Place::of(id, pending);
+        let place = QueueKey::of(id, pending);
         if self.waiting.remove(place).is_none() {
             self.deleted.remove(place);
         }
     }
 
     /// Returns the entries that may be claimed, in order.
-    pub(super) fn waiting(&self) -> impl Iterator<Item = Place> {
+    pub(super) fn waiting(&self) -> impl Iterator<Item = QueueKey> {
         self.waiting.iter().map(|(place, ())| place)
     }
 
     /// Records that the stream does not contain an entry any more.
-    pub(super) fn set_aside(&mut self, place: Place) {
+    pub(super) fn set_aside(&mut self, place: QueueKey) {
         self.waiting.remove(place);
         self.deleted.insert(place, ());
     }
@@ -125,7 +125,7 @@ impl Queue {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        size_of::<Queue>() + self.waiting.memory_bytes() + self.deleted.memory_bytes()
+        size_of::<ClaimQueue>() + self.waiting.memory_bytes() + self.deleted.memory_bytes()
     }
 
     pub(super) fn unshared_bytes(&self) -> usize {
@@ -133,7 +133,7 @@ impl Queue {
     }
 
     /// Returns the two sets, for defragmentation.
-    pub(super) fn sets_mut(&mut self) -> [&mut Ordered<Place>; 2] {
+    pub(super) fn sets_mut(&mut self) -> [&mut OrderedMap<QueueKey>; 2] {
         [&mut self.waiting, &mut self.deleted]
     }
 }
@@ -158,7 +158,7 @@ mod tests {
     #[test]
     fn the_order_stays_when_the_turns_are_used_up() {
         let mut group = Group::new(StreamId::MIN, None);
-        group.queue().last_turn = u32::MAX - 2;
+        group.queue().last_sequence = u32::MAX - 2;
         let order = [5, 3, 9, 1, 4];
         order.into_iter().for_each(|ms| group.release(StreamId::new(ms, 0), 1));
         assert!(group.released().map(|(id, _)| id.ms).eq(order));

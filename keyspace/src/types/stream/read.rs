@@ -3,14 +3,14 @@
 //! The results are replicated as XCLAIM commands, so each operation returns all entries that it has changed.
 
 use super::group::{ConsumerId, Group};
-use super::{Entry, Finder, Inner, MAX_COUNT, Pending, StreamId, StreamValue, forward};
+use super::{Entry, EntryFinder, Inner, MAX_COUNT, PendingEntry, StreamId, StreamValue, forward};
 
 /// XAUTOCLAIM checks at most this many pending entries for each entry that it may return.
 const ATTEMPTS_PER_ENTRY: usize = 10;
 
 /// The options of XCLAIM.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub struct Claim {
+pub struct ClaimOptions {
     /// Do not claim entries that were delivered more recently.
     pub min_idle_ms: i64,
     /// The new delivery time.
@@ -23,9 +23,9 @@ pub struct Claim {
     pub just_id: bool,
 }
 
-impl Claim {
+impl ClaimOptions {
     /// Whether an entry has been idle for long enough.
-    fn takes(&self, pending: &Pending, now_ms: i64) -> bool {
+    fn takes(&self, pending: &PendingEntry, now_ms: i64) -> bool {
         let idle_ms = now_ms.saturating_sub(pending.delivery_time_ms);
         self.min_idle_ms <= 0 || idle_ms >= self.min_idle_ms || pending.is_released()
     }
@@ -33,18 +33,18 @@ impl Claim {
 
 /// The result of claiming an entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Claimed {
+pub enum ClaimOutcome {
     /// The entry belongs to the consumer now.
     Taken { delivery_time_ms: i64, delivery_count: u64 },
     /// The entry was deleted from the stream, so it is not pending any more.
-    Gone(Gone),
+    DeletedEntry(DeletedEntry),
     /// The entry is not pending, or was delivered too recently.
     Left,
 }
 
 /// A pending entry that was removed because the stream does not contain it any more.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Gone {
+pub struct DeletedEntry {
     /// `None` if the entry was released.
     pub owner: Option<Vec<u8>>,
     pub delivery_time_ms: i64,
@@ -53,7 +53,7 @@ pub struct Gone {
 
 /// The options of XAUTOCLAIM.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct AutoClaim {
+pub struct AutoClaimOptions {
     pub start: StreamId,
     pub min_idle_ms: i64,
     /// The maximum number of returned entries, including deleted ones.
@@ -63,15 +63,15 @@ pub struct AutoClaim {
 
 /// The result of XAUTOCLAIM.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct AutoClaimed {
-    pub entries: Vec<(StreamId, Claimed)>,
+pub struct AutoClaimResult {
+    pub entries: Vec<(StreamId, ClaimOutcome)>,
     /// The start for the next call; 0-0 if all pending entries were checked.
     pub next: StreamId,
 }
 
 /// What XNACK does to the delivery count.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Release {
+pub enum NackMode {
     /// SILENT: the last delivery does not count.
     Silent,
     /// FAIL: the count is unchanged.
@@ -82,13 +82,13 @@ pub enum Release {
     Set(u64),
 }
 
-impl Release {
+impl NackMode {
     fn delivery_count(self, before: u64) -> u64 {
         match self {
-            Release::Silent => before.saturating_sub(1),
-            Release::Fail => before,
-            Release::Fatal => MAX_COUNT,
-            Release::Set(count) => count,
+            NackMode::Silent => before.saturating_sub(1),
+            NackMode::Fail => before,
+            NackMode::Fatal => MAX_COUNT,
+            NackMode::Set(count) => count,
         }
     }
 }
@@ -96,11 +96,11 @@ impl Release {
 impl StreamValue {
     /// Takes a pending entry from its consumer, for XNACK. With `force`, the entry need not be pending if the stream
     /// contains it. Returns the new delivery count, or `None` if nothing was released.
-    pub fn release(&mut self, group: &[u8], id: StreamId, how: Release, force: bool) -> Option<u64> {
+    pub fn release(&mut self, group: &[u8], id: StreamId, how: NackMode, force: bool) -> Option<u64> {
         let Inner { nodes, groups, .. } = &mut *self.inner;
         let group = groups.get_mut(group)?;
         let before = group.pending(id).map(|pending| pending.delivery_count);
-        let before = before.or_else(|| (force && Finder::new(nodes).find(id).is_some()).then_some(0))?;
+        let before = before.or_else(|| (force && EntryFinder::new(nodes).find(id).is_some()).then_some(0))?;
         let delivery_count = how.delivery_count(before);
         group.release(id, delivery_count);
         Some(delivery_count)
@@ -117,12 +117,12 @@ impl StreamValue {
         latest_ms: i64,
         count: usize,
         now_ms: i64,
-        mut visit: impl FnMut(&Entry<'_>, &Pending) -> bool,
+        mut visit: impl FnMut(&Entry<'_>, &PendingEntry) -> bool,
     ) -> Option<Vec<StreamId>> {
         let Inner { nodes, groups, .. } = &mut *self.inner;
         let group = groups.get_mut(group)?;
         let consumer = group.id_of(consumer)?;
-        let mut finder = Finder::new(nodes);
+        let mut finder = EntryFinder::new(nodes);
         let mut found = Vec::new();
         let mut deleted = Vec::new();
         let queue = group.queue();
@@ -209,7 +209,7 @@ impl StreamValue {
             }
             None => Vec::new(),
         };
-        let mut entries = Finder::new(nodes);
+        let mut entries = EntryFinder::new(nodes);
         for (index, &id) in pending.iter().enumerate() {
             let entry = entries.find(id);
             if entry.is_some() {
@@ -228,9 +228,9 @@ impl StreamValue {
         group: &[u8],
         consumer: &[u8],
         id: StreamId,
-        claim: &Claim,
+        claim: &ClaimOptions,
         now_ms: i64,
-    ) -> Option<Claimed> {
+    ) -> Option<ClaimOutcome> {
         let is_there = self.contains(id);
         let group = self.group_mut(group)?;
         let consumer = group.id_of(consumer)?;
@@ -242,20 +242,20 @@ impl StreamValue {
         &mut self,
         group: &[u8],
         consumer: &[u8],
-        how: &AutoClaim,
+        how: &AutoClaimOptions,
         now_ms: i64,
-    ) -> Option<AutoClaimed> {
-        let claim = Claim {
+    ) -> Option<AutoClaimResult> {
+        let claim = ClaimOptions {
             min_idle_ms: how.min_idle_ms,
             delivery_time_ms: now_ms,
             just_id: how.just_id,
-            ..Claim::default()
+            ..ClaimOptions::default()
         };
         let attempts = how.count.saturating_mul(ATTEMPTS_PER_ENTRY);
         let Inner { nodes, groups, .. } = &mut *self.inner;
         let group = groups.get_mut(group)?;
         let consumer = group.id_of(consumer)?;
-        let mut present = Finder::new(nodes);
+        let mut present = EntryFinder::new(nodes);
         let mut rest = group.pending_in(how.start..=StreamId::MAX);
         let due = rest.by_ref().take(attempts).filter_map(|(id, pending)| {
             let is_there = present.find(id).is_some();
@@ -265,7 +265,7 @@ impl StreamValue {
         let next = { rest }.next().map_or(StreamId::MIN, |(id, _)| id);
         let take = |(id, is_there)| (id, group.claim(consumer, id, is_there, &claim, now_ms));
         let entries = due.into_iter().map(take).collect();
-        Some(AutoClaimed { entries, next })
+        Some(AutoClaimResult { entries, next })
     }
 }
 
@@ -276,23 +276,23 @@ impl Group {
         consumer: ConsumerId,
         id: StreamId,
         is_there: bool,
-        claim: &Claim,
+        claim: &ClaimOptions,
         now_ms: i64,
-    ) -> Claimed {
+    ) -> ClaimOutcome {
         if !is_there {
-            return self.drop_gone(id).map_or(Claimed::Left, Claimed::Gone);
+            return self.drop_gone(id).map_or(ClaimOutcome::Left, ClaimOutcome::DeletedEntry);
         }
         let before = match self.pending(id) {
             Some(pending) if claim.takes(pending, now_ms) => pending.delivery_count,
             // A new pending entry begins with a count of 1.
             None if claim.force => 1,
-            _ => return Claimed::Left,
+            _ => return ClaimOutcome::Left,
         };
         let once_more = (before + u64::from(!claim.just_id)).min(MAX_COUNT);
         let delivery_count = claim.delivery_count.unwrap_or(once_more);
         self.assign(id, consumer, claim.delivery_time_ms, delivery_count);
         self.set_active(consumer, now_ms);
-        Claimed::Taken { delivery_time_ms: claim.delivery_time_ms, delivery_count }
+        ClaimOutcome::Taken { delivery_time_ms: claim.delivery_time_ms, delivery_count }
     }
 
     fn set_active(&mut self, consumer: ConsumerId, now_ms: i64) {
@@ -301,11 +301,11 @@ impl Group {
         }
     }
 
-    fn drop_gone(&mut self, id: StreamId) -> Option<Gone> {
+    fn drop_gone(&mut self, id: StreamId) -> Option<DeletedEntry> {
         let pending = *self.pending(id)?;
         let owner = (!pending.is_released()).then(|| self.owner(&pending).to_vec());
         self.acknowledge(id);
         let (delivery_time_ms, delivery_count) = (pending.delivery_time_ms, pending.delivery_count);
-        Some(Gone { owner, delivery_time_ms, delivery_count })
+        Some(DeletedEntry { owner, delivery_time_ms, delivery_count })
     }
 }

@@ -8,7 +8,7 @@ use triomphe::Arc;
 
 /// What happens to an entry that a group refers to.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub enum References {
+pub enum ReferencePolicy {
     /// KEEPREF: it is deleted, and stays pending.
     #[default]
     Keep,
@@ -19,19 +19,19 @@ pub enum References {
 }
 
 /// Group names, each with the IDs that were removed from that group's pending list.
-pub type Acknowledged = Vec<(Box<[u8]>, Vec<StreamId>)>;
+pub type AcksByGroup = Vec<(Box<[u8]>, Vec<StreamId>)>;
 
 /// The result of a trim with DELREF or ACKED.
 #[derive(Default, PartialEq, Eq, Debug)]
-pub struct Trimmed {
+pub struct TrimResult {
     /// The number of entries that were removed from the beginning.
     pub from_front: u64,
     /// The removed entries that came after a kept entry.
     pub from_middle: Vec<StreamId>,
-    pub acknowledged: Acknowledged,
+    pub acknowledged: AcksByGroup,
 }
 
-impl Trimmed {
+impl TrimResult {
     pub fn count(&self) -> u64 {
         self.from_front + self.from_middle.len() as u64
     }
@@ -53,7 +53,7 @@ impl StreamValue {
     }
 
     /// Acknowledges entries in all groups. Requires: the IDs are sorted.
-    pub fn acknowledge_everywhere(&mut self, ids: &[StreamId]) -> Acknowledged {
+    pub fn acknowledge_everywhere(&mut self, ids: &[StreamId]) -> AcksByGroup {
         let (Some(&first), Some(&last)) = (ids.first(), ids.last()) else { return Vec::new() };
         let mut all = Vec::new();
         for (name, group) in self.inner.groups.iter_mut() {
@@ -68,7 +68,7 @@ impl StreamValue {
     }
 
     /// Acknowledges all entries up to an ID in all groups, whether the stream contains them or not.
-    fn acknowledge_up_to(&mut self, last: StreamId) -> Acknowledged {
+    fn acknowledge_up_to(&mut self, last: StreamId) -> AcksByGroup {
         let mut all = Vec::new();
         for (name, group) in self.inner.groups.iter_mut() {
             let pending: Vec<_> = group.pending_in(StreamId::MIN..=last).map(|(id, _)| id).collect();
@@ -84,10 +84,10 @@ impl StreamValue {
 
     /// Like [`StreamValue::trim`], with DELREF or ACKED. As in Redis, it removes single entries even if the trim is
     /// approximate. DELREF leaves nothing pending in the trimmed range, not even entries that were deleted before.
-    pub fn trim_with(&mut self, trim: &Trim, references: References) -> Trimmed {
-        let respects = references == References::Respect;
+    pub fn trim_with(&mut self, trim: &Trim, references: ReferencePolicy) -> TrimResult {
+        let respects = references == ReferencePolicy::Respect;
         let read_by_all = self.inner.groups.values().filter(|_| respects).map(|group| group.last_id).min();
-        let mut trimmed = Trimmed::default();
+        let mut trimmed = TrimResult::default();
         let mut has_kept = false;
         let mut ids = Vec::new();
         let mut from = Bound::Unbounded;
@@ -127,7 +127,7 @@ impl StreamValue {
         if trimmed.from_front > 0 {
             self.find_first();
         }
-        if references == References::Delete {
+        if references == ReferencePolicy::Delete {
             let first_kept = (!self.is_empty()).then_some(self.inner.marks.first_id);
             let end = match trim.to {
                 TrimTo::MinId(min) => first_kept.map_or(min, |first| first.min(min)).previous(),

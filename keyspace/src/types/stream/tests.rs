@@ -310,21 +310,21 @@ fn delivering_again() {
 fn claiming() {
     let mut stream = with_group();
     delivered(&mut stream, "alice", 2, true, 100);
-    let claim = |stream: &mut StreamValue, ms, claim: Claim| {
-        stream.claim(b"g", b"bob", id(ms, 0), &Claim { delivery_time_ms: 900, ..claim }, 1000).unwrap()
+    let claim = |stream: &mut StreamValue, ms, claim: ClaimOptions| {
+        stream.claim(b"g", b"bob", id(ms, 0), &ClaimOptions { delivery_time_ms: 900, ..claim }, 1000).unwrap()
     };
-    let taken = |delivery_count| Claimed::Taken { delivery_time_ms: 900, delivery_count };
-    let plain = Claim::default();
-    assert_eq!(claim(&mut stream, 1, Claim { min_idle_ms: 901, ..plain }), Claimed::Left);
-    assert_eq!(claim(&mut stream, 1, Claim { min_idle_ms: 900, ..plain }), taken(2));
-    assert_eq!(claim(&mut stream, 1, Claim { just_id: true, ..plain }), taken(2));
-    assert_eq!(claim(&mut stream, 1, Claim { delivery_count: Some(9), ..plain }), taken(9));
-    assert_eq!(claim(&mut stream, 4, plain), Claimed::Left);
-    assert_eq!(claim(&mut stream, 4, Claim { force: true, ..plain }), taken(2));
-    assert_eq!(claim(&mut stream, 9, Claim { force: true, ..plain }), Claimed::Left);
+    let taken = |delivery_count| ClaimOutcome::Taken { delivery_time_ms: 900, delivery_count };
+    let plain = ClaimOptions::default();
+    assert_eq!(claim(&mut stream, 1, ClaimOptions { min_idle_ms: 901, ..plain }), ClaimOutcome::Left);
+    assert_eq!(claim(&mut stream, 1, ClaimOptions { min_idle_ms: 900, ..plain }), taken(2));
+    assert_eq!(claim(&mut stream, 1, ClaimOptions { just_id: true, ..plain }), taken(2));
+    assert_eq!(claim(&mut stream, 1, ClaimOptions { delivery_count: Some(9), ..plain }), taken(9));
+    assert_eq!(claim(&mut stream, 4, plain), ClaimOutcome::Left);
+    assert_eq!(claim(&mut stream, 4, ClaimOptions { force: true, ..plain }), taken(2));
+    assert_eq!(claim(&mut stream, 9, ClaimOptions { force: true, ..plain }), ClaimOutcome::Left);
     stream.delete_all(&[id(2, 0)]);
-    let gone = Gone { owner: Some(b"alice".to_vec()), delivery_time_ms: 100, delivery_count: 1 };
-    assert_eq!(claim(&mut stream, 2, Claim { min_idle_ms: 5000, ..plain }), Claimed::Gone(gone));
+    let gone = DeletedEntry { owner: Some(b"alice".to_vec()), delivery_time_ms: 100, delivery_count: 1 };
+    assert_eq!(claim(&mut stream, 2, ClaimOptions { min_idle_ms: 5000, ..plain }), ClaimOutcome::DeletedEntry(gone));
     let owners: Vec<_> = pending(&stream).into_iter().map(|(id, owner, ..)| (id, owner)).collect();
     assert_eq!(owners, [(1, "bob".to_string()), (4, "bob".to_string())]);
     assert_eq!(stream.group(b"g").unwrap().consumer(b"alice").unwrap().pending_len(), 0);
@@ -335,10 +335,10 @@ fn claiming_idle_entries() {
     let mut stream = with_group();
     delivered(&mut stream, "alice", 0, true, 100);
     stream.delete_all(&[id(2, 0)]);
-    let how = AutoClaim { start: StreamId::MIN, min_idle_ms: 50, count: 3, just_id: false };
+    let how = AutoClaimOptions { start: StreamId::MIN, min_idle_ms: 50, count: 3, just_id: false };
     let claimed = stream.claim_idle(b"g", b"bob", &how, 200).unwrap();
     assert_eq!(claimed.entries.iter().map(|(id, _)| id.ms).collect::<Vec<_>>(), [1, 2, 3]);
-    assert!(matches!(claimed.entries[1].1, Claimed::Gone(_)));
+    assert!(matches!(claimed.entries[1].1, ClaimOutcome::DeletedEntry(_)));
     assert_eq!(claimed.next, id(4, 0));
     // The remaining entries are claimed now. The others are not idle.
     let claimed = stream.claim_idle(b"g", b"bob", &how, 201).unwrap();
@@ -392,7 +392,7 @@ fn pending_entries_are_shared_with_a_clone_and_otherwise_moved_by_defragmentatio
         stream.group_mut(name).unwrap().create_consumer(b"consumer", 0);
         stream.deliver(name, b"consumer", 0, true, 0, |_| true).unwrap();
     }
-    let addresses = |stream: &StreamValue| -> Vec<*const Pending> {
+    let addresses = |stream: &StreamValue| -> Vec<*const PendingEntry> {
         let all = stream.groups().flat_map(|(_, group)| group.pending_in(StreamId::MIN..=StreamId::MAX));
         all.map(|(_, pending)| std::ptr::from_ref(pending)).collect()
     };
@@ -403,10 +403,10 @@ fn pending_entries_are_shared_with_a_clone_and_otherwise_moved_by_defragmentatio
     stream.group_mut(b"a").unwrap().deliver_again(StreamId::new(1, 2_500), 7);
     assert!((1..100).contains(&moved_since(addresses(&snapshot), &stream)));
     drop(snapshot);
-    let (mut from, mut moved) = (Some(crate::mover::Bookmark::default()), 0);
+    let (mut from, mut moved) = (Some(crate::defragmenter::ResumePoint::default()), 0);
     while let Some(bookmark) = from {
         let before = addresses(&stream);
-        from = Mover::new(|_| true, 300).value(bookmark, |mover| stream.defragment(mover));
+        from = Defragmenter::new(|_| true, 300).value(bookmark, |defragmenter| stream.defragment(defragmenter));
         let in_step = moved_since(before, &stream);
         assert!(in_step < 3_000, "{in_step}");
         moved += in_step;

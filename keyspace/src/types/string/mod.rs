@@ -9,7 +9,7 @@ pub use view::StringRef;
 use super::object::{Object, ValueType};
 use super::{counted, grow_for, growing};
 use crate::dictionary::CompressedString;
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use std::borrow::Cow;
 
 #[derive(Clone, Debug)]
@@ -76,12 +76,12 @@ impl ValueType for StringValue {
         1
     }
 
-    fn defragment(&mut self, mover: &mut Mover) {
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         match self {
-            StringValue::Whole(bytes) => mover.vec(bytes),
+            StringValue::Whole(bytes) => defragmenter.vec(bytes),
             // Not worth moving: a patched string lasts only until a snapshot or reply has been written.
             StringValue::Patched(_) => {}
-            StringValue::Compressed(string) => string.defragment(mover),
+            StringValue::Compressed(string) => string.defragment(defragmenter),
         }
     }
 }

@@ -8,10 +8,10 @@ use std::ops::Range;
 
 /// A reference to a string that is not stored as an integer. Reads return the original, uncompressed bytes.
 #[derive(Clone, Copy)]
-pub struct StringRef<'a>(Form<'a>);
+pub struct StringRef<'a>(StringRepr<'a>);
 
 #[derive(Clone, Copy)]
-enum Form<'a> {
+enum StringRepr<'a> {
     Plain(&'a [u8]),
     Patched(&'a PatchedString),
     Compressed(Compressed<'a>),
@@ -21,9 +21,9 @@ impl<'a> StringRef<'a> {
     #[inline]
     pub fn len(self) -> usize {
         match self.0 {
-            Form::Plain(bytes) => bytes.len(),
-            Form::Patched(string) => string.len(),
-            Form::Compressed(string) => string.plain_len(),
+            StringRepr::Plain(bytes) => bytes.len(),
+            StringRepr::Patched(string) => string.len(),
+            StringRepr::Compressed(string) => string.plain_len(),
         }
     }
 
@@ -33,7 +33,7 @@ impl<'a> StringRef<'a> {
 
     pub(crate) fn as_compressed(self) -> Option<Compressed<'a>> {
         match self.0 {
-            Form::Compressed(string) => Some(string),
+            StringRepr::Compressed(string) => Some(string),
             _ => None,
         }
     }
@@ -46,7 +46,7 @@ impl<'a> StringRef<'a> {
     #[inline]
     pub fn as_plain(self) -> Option<&'a [u8]> {
         match self.0 {
-            Form::Plain(bytes) => Some(bytes),
+            StringRepr::Plain(bytes) => Some(bytes),
             _ => None,
         }
     }
@@ -55,7 +55,7 @@ impl<'a> StringRef<'a> {
     #[inline]
     pub fn as_patched(self) -> Option<&'a PatchedString> {
         match self.0 {
-            Form::Patched(string) => Some(string),
+            StringRepr::Patched(string) => Some(string),
             _ => None,
         }
     }
@@ -69,9 +69,9 @@ impl<'a> StringRef<'a> {
     #[inline]
     pub fn range(self, range: Range<usize>) -> Cow<'a, [u8]> {
         match self.0 {
-            Form::Plain(bytes) => Cow::Borrowed(&bytes[range]),
-            Form::Patched(string) => string.bytes(range),
-            Form::Compressed(string) => {
+            StringRepr::Plain(bytes) => Cow::Borrowed(&bytes[range]),
+            StringRepr::Patched(string) => string.bytes(range),
+            StringRepr::Compressed(string) => {
                 let mut bytes = string.to_vec();
                 bytes.truncate(range.end);
                 bytes.drain(..range.start);
@@ -83,9 +83,9 @@ impl<'a> StringRef<'a> {
     /// Appends the bytes to `out`.
     pub fn write_to(self, out: &mut Vec<u8>) {
         match self.0 {
-            Form::Plain(bytes) => out.extend_from_slice(bytes),
-            Form::Compressed(string) => string.write_to(out),
-            Form::Patched(string) => {
+            StringRepr::Plain(bytes) => out.extend_from_slice(bytes),
+            StringRepr::Compressed(string) => string.write_to(out),
+            StringRepr::Patched(string) => {
                 string.pieces(0..string.len()).for_each(|piece| out.extend_from_slice(piece))
             }
         }
@@ -95,14 +95,14 @@ impl<'a> StringRef<'a> {
 impl<'a> From<&'a [u8]> for StringRef<'a> {
     #[inline]
     fn from(bytes: &'a [u8]) -> Self {
-        StringRef(Form::Plain(bytes))
+        StringRef(StringRepr::Plain(bytes))
     }
 }
 
 impl<'a> From<Compressed<'a>> for StringRef<'a> {
     #[inline]
     fn from(string: Compressed<'a>) -> Self {
-        StringRef(Form::Compressed(string))
+        StringRef(StringRepr::Compressed(string))
     }
 }
 
@@ -110,9 +110,9 @@ impl<'a> From<&'a StringValue> for StringRef<'a> {
     #[inline]
     fn from(string: &'a StringValue) -> Self {
         StringRef(match string {
-            StringValue::Whole(bytes) => Form::Plain(bytes),
-            StringValue::Patched(string) => Form::Patched(string),
-            StringValue::Compressed(string) => Form::Compressed(string.get()),
+            StringValue::Whole(bytes) => StringRepr::Plain(bytes),
+            StringValue::Patched(string) => StringRepr::Patched(string),
+            StringValue::Compressed(string) => StringRepr::Compressed(string.get()),
         })
     }
 }

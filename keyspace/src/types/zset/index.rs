@@ -9,14 +9,14 @@
 //! ```
 
 use crate::linear::{bucket_of, depth_of, reversed};
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use crate::prefetch::prefetch;
 use crate::types::segments::Segments;
 
 /// The number of a leaf, beginning with 1.
 pub(super) type LeafId = u32;
 
-const PLACES: usize = 7;
+const BUCKET_CAPACITY: usize = 7;
 /// The mean number of entries per bucket above which one is split.
 const MAX_LOAD: usize = 5;
 /// The mean number of entries per bucket below which two are merged.
@@ -30,7 +30,7 @@ const POSITION_BITS: u32 = 32;
 #[derive(Clone, Default, Debug)]
 struct Bucket {
     /// The entries, followed by zeros.
-    entries: [u64; PLACES],
+    entries: [u64; BUCKET_CAPACITY],
     overflow: Option<Box<Bucket>>,
 }
 
@@ -265,10 +265,10 @@ impl Index {
 }
 
 impl Index {
-    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
-        self.buckets.defragment(mover, |mut bucket, mover| {
+    pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
+        self.buckets.defragment(defragmenter, |mut bucket, defragmenter| {
             while let Some(overflow) = &mut bucket.overflow {
-                bucket = mover.boxed(overflow);
+                bucket = defragmenter.boxed(overflow);
             }
         });
     }

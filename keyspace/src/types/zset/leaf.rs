@@ -1,6 +1,6 @@
 //! The leaves of a large sorted set: up to 64 members in order, with a separate array for each property.
 
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use crate::prefetch::{prefetch, prefetch_all};
 use crate::thin::ThinBytes;
 use crate::types::{allocated, counted, grow_for};
@@ -259,15 +259,15 @@ impl Leaf {
 }
 
 impl Leaf {
-    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
-        mover.vec(&mut self.scores);
-        mover.vec(&mut self.hashes);
-        mover.vec(&mut self.ends);
-        mover.vec(&mut self.bytes);
+    pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
+        defragmenter.vec(&mut self.scores);
+        defragmenter.vec(&mut self.hashes);
+        defragmenter.vec(&mut self.ends);
+        defragmenter.vec(&mut self.bytes);
         if let Some(long) = &mut self.long {
-            mover.boxed(long);
-            mover.vec(long);
-            long.iter_mut().flatten().for_each(|block| block.defragment(mover));
+            defragmenter.boxed(long);
+            defragmenter.vec(long);
+            long.iter_mut().flatten().for_each(|block| block.defragment(defragmenter));
         }
     }
 }

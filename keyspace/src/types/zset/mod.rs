@@ -21,7 +21,7 @@ use super::pairs::{Pairs, check_unique};
 use super::random::{at_indices, distinct_indices};
 use super::{Corrupt, Limits};
 use crate::hash::hash;
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use crate::types::bytes::PackBytes;
 use crate::types::listpack::{Element, Listpack, MAX_SAFE_BYTES};
 use crate::types::object::Packing;
@@ -29,7 +29,7 @@ use crate::types::value_type::{FromPack, ValueType};
 use std::borrow::Cow;
 use std::fmt;
 use std::ops::Range;
-use tree::{At, Bound, Spot, Tree};
+use tree::{ElementBound, Bound, MemberLocation, Tree};
 
 #[derive(Clone, Debug)]
 pub struct ZSetValue {
@@ -49,7 +49,7 @@ pub enum ZSetEncoding<'a> {
 }
 
 /// A member and its score.
-pub type Scored<'a> = (Element<'a>, f64);
+pub type ScoredMember<'a> = (Element<'a>, f64);
 
 /// The conditions of ZADD.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
@@ -68,7 +68,7 @@ pub struct AddOptions {
 
 /// The result of ZADD for a member, with its current score.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub enum Added {
+pub enum AddOutcome {
     New(f64),
     Updated(f64),
     /// The member had this score already.
@@ -170,10 +170,10 @@ impl ValueType for ZSetValue {
         }
     }
 
-    fn defragment(&mut self, mover: &mut Mover) {
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         match &mut self.repr {
-            Repr::Listpack(pack) => pack.defragment(mover),
-            Repr::Tree(tree) => mover.boxed(tree).defragment(mover),
+            Repr::Listpack(pack) => pack.defragment(defragmenter),
+            Repr::Tree(tree) => defragmenter.boxed(tree).defragment(defragmenter),
         }
     }
 
@@ -204,7 +204,7 @@ impl ZSetValue {
             if score.is_nan() {
                 return Err(Corrupt { offset: 0 });
             }
-            let at = At(score, &member);
+            let at = ElementBound(score, &member);
             in_order &= last.as_ref().is_none_or(|(before, held)| at.is_before(*before, || held));
             last = Some((score, member));
         }
@@ -281,7 +281,7 @@ impl ZSetValue {
     }
 
     /// Returns the score of a member, and its location in a tree.
-    fn find(&self, member: &[u8]) -> Option<(f64, Option<Spot>)> {
+    fn find(&self, member: &[u8]) -> Option<(f64, Option<MemberLocation>)> {
         match &self.repr {
             Repr::Listpack(pack) => pack::find(pack, member).map(|(_, score)| (score, None)),
             Repr::Tree(tree) => {
@@ -302,37 +302,37 @@ impl ZSetValue {
         score: f64,
         options: AddOptions,
         limits: &Limits,
-    ) -> Result<Added, NotANumber> {
+    ) -> Result<AddOutcome, NotANumber> {
         if score.is_nan() {
             return Err(NotANumber);
         }
         let Some((present, spot)) = self.find(member) else {
             if options.xx {
-                return Ok(Added::Skipped);
+                return Ok(AddOutcome::Skipped);
             }
             self.insert_new(member, score, limits, pack::insert);
-            return Ok(Added::New(score));
+            return Ok(AddOutcome::New(score));
         };
         if options.nx {
-            return Ok(Added::Skipped);
+            return Ok(AddOutcome::Skipped);
         }
         let score = if options.incr { present + score } else { score };
         if score.is_nan() {
             return Err(NotANumber);
         }
         if (options.lt && score >= present) || (options.gt && score <= present) {
-            return Ok(Added::Skipped);
+            return Ok(AddOutcome::Skipped);
         }
         if score == present {
-            return Ok(Added::Unchanged(score));
+            return Ok(AddOutcome::Unchanged(score));
         }
         self.update(member, spot, score);
-        Ok(Added::Updated(score))
+        Ok(AddOutcome::Updated(score))
     }
 
     /// Adds a member or changes its score, which must not be NaN. Returns `true` if the member is new.
     pub fn insert(&mut self, member: &[u8], score: f64, limits: &Limits) -> bool {
-        matches!(self.add(member, score, AddOptions::default(), limits), Ok(Added::New(_)))
+        matches!(self.add(member, score, AddOptions::default(), limits), Ok(AddOutcome::New(_)))
     }
 
     /// Like [`ZSetValue::insert`], without a search.
@@ -363,7 +363,7 @@ impl ZSetValue {
         }
     }
 
-    fn update(&mut self, member: &[u8], spot: Option<Spot>, score: f64) {
+    fn update(&mut self, member: &[u8], spot: Option<MemberLocation>, score: f64) {
         match (&mut self.repr, spot) {
             (Repr::Tree(tree), Some(spot)) => tree.update(spot, score, member),
             (Repr::Tree(_), None) => {}
@@ -394,7 +394,7 @@ impl ZSetValue {
             }
             Repr::Tree(tree) => {
                 let score = self.score(member)?;
-                Some((tree.rank_of(&At(score, member)), score))
+                Some((tree.rank_of(&ElementBound(score, member)), score))
             }
         }
     }
@@ -439,7 +439,7 @@ impl ZSetValue {
         })
     }
 
-    pub fn by_rank(&self, rank: usize) -> Option<Scored<'_>> {
+    pub fn by_rank(&self, rank: usize) -> Option<ScoredMember<'_>> {
         if rank >= self.len() {
             return None;
         }
@@ -485,9 +485,9 @@ enum IterRepr<'a> {
 }
 
 impl<'a> Iterator for Iter<'a> {
-    type Item = Scored<'a>;
+    type Item = ScoredMember<'a>;
 
-    fn next(&mut self) -> Option<Scored<'a>> {
+    fn next(&mut self) -> Option<ScoredMember<'a>> {
         match &mut self.0 {
             IterRepr::Listpack(pairs) => pairs.next().map(pack::scored),
             IterRepr::Tree(iter) => iter.next().map(|(member, score)| (Element::Bytes(member), score)),
@@ -507,12 +507,12 @@ impl DoubleEndedIterator for Iter<'_> {
 // ---- Random elements -------------------------------------------------------------------------------------
 
 impl ZSetValue {
-    pub fn random(&self, rng: &mut fastrand::Rng) -> Option<Scored<'_>> {
+    pub fn random(&self, rng: &mut fastrand::Rng) -> Option<ScoredMember<'_>> {
         self.by_rank(rng.usize(..self.len().max(1)))
     }
 
     /// Returns `count` random elements, which can include duplicates.
-    pub fn random_with_repeats(&self, count: usize, rng: &mut fastrand::Rng) -> Vec<Scored<'_>> {
+    pub fn random_with_repeats(&self, count: usize, rng: &mut fastrand::Rng) -> Vec<ScoredMember<'_>> {
         if let Repr::Listpack(pack) = &self.repr {
             let pairs: Vec<_> = Pairs::of(pack).collect();
             return (0..count).filter_map(|_| rng.choice(&pairs).copied()).map(pack::scored).collect();
@@ -521,7 +521,7 @@ impl ZSetValue {
     }
 
     /// Returns up to `count` different random elements, in order.
-    pub fn random_distinct(&self, count: usize, rng: &mut fastrand::Rng) -> Vec<Scored<'_>> {
+    pub fn random_distinct(&self, count: usize, rng: &mut fastrand::Rng) -> Vec<ScoredMember<'_>> {
         let chosen = distinct_indices(self.len(), count, rng);
         match &self.repr {
             Repr::Listpack(pack) => at_indices(Pairs::of(pack), chosen).map(pack::scored).collect(),

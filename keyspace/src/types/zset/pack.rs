@@ -1,6 +1,6 @@
 //! Small sorted sets: member, score, member, score … in order, in one listpack.
 
-use super::tree::{At, Bound};
+use super::tree::{ElementBound, Bound};
 use crate::types::listpack::{Element, Listpack, Pos};
 use crate::types::number::{double_as_i64, double_text, parse_stored_double};
 use crate::types::pairs::Pairs;
@@ -32,7 +32,7 @@ pub(super) fn insert(pack: &mut Listpack, member: &[u8], score: f64) {
         return push(pack, member, score);
     }
     let mut pairs = Pairs::of(pack);
-    let at = At(score, member);
+    let at = ElementBound(score, member);
     let after = loop {
         let Some((pos, held, held_score)) = pairs.next_with_pos() else { break None };
         let mut buffer = itoa::Buffer::new();

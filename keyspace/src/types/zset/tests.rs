@@ -19,7 +19,7 @@ impl Model {
     }
 }
 
-fn collected<'a>(iter: impl Iterator<Item = Scored<'a>>) -> Vec<(Vec<u8>, f64)> {
+fn collected<'a>(iter: impl Iterator<Item = ScoredMember<'a>>) -> Vec<(Vec<u8>, f64)> {
     iter.map(|(member, score)| (member.to_vec(), score)).collect()
 }
 
@@ -62,29 +62,29 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-fn add(model: &mut Model, member: Vec<u8>, score: f64, options: AddOptions) -> Result<Added, NotANumber> {
+fn add(model: &mut Model, member: Vec<u8>, score: f64, options: AddOptions) -> Result<AddOutcome, NotANumber> {
     let Some(&present) = model.0.get(&member) else {
         if options.xx {
-            return Ok(Added::Skipped);
+            return Ok(AddOutcome::Skipped);
         }
         model.0.insert(member, score);
-        return Ok(Added::New(score));
+        return Ok(AddOutcome::New(score));
     };
     if options.nx {
-        return Ok(Added::Skipped);
+        return Ok(AddOutcome::Skipped);
     }
     let score = if options.incr { score + present } else { score };
     if score.is_nan() {
         return Err(NotANumber);
     }
     if (options.gt && score <= present) || (options.lt && score >= present) {
-        return Ok(Added::Skipped);
+        return Ok(AddOutcome::Skipped);
     }
     if score == present {
-        return Ok(Added::Unchanged(score));
+        return Ok(AddOutcome::Unchanged(score));
     }
     model.0.insert(member, score);
-    Ok(Added::Updated(score))
+    Ok(AddOutcome::Updated(score))
 }
 
 fn check(zset: &ZSetValue, model: &Model, rng: &mut fastrand::Rng) {

@@ -12,7 +12,7 @@
 
 use super::index::{Index, LeafId};
 use super::leaf::{Leaf, Member};
-use crate::mover::Mover;
+use crate::defragmenter::Defragmenter;
 use crate::prefetch::{CACHE_LINE, prefetch};
 use crate::types::part_with_rank;
 use crate::types::segments::Segments;
@@ -68,9 +68,9 @@ pub(super) trait Bound {
 }
 
 /// The bound just before the element with this score and member.
-pub(super) struct At<'m>(pub f64, pub &'m [u8]);
+pub(super) struct ElementBound<'m>(pub f64, pub &'m [u8]);
 
-impl Bound for At<'_> {
+impl Bound for ElementBound<'_> {
     fn score(&self) -> Option<f64> {
         Some(self.0)
     }
@@ -103,7 +103,7 @@ pub(super) struct Tree {
 
 /// A member's leaf and offset, as found through the hash index. Any change to the tree invalidates it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Spot {
+pub(super) struct MemberLocation {
     leaf: LeafId,
     offset: usize,
     hash: u32,
@@ -111,7 +111,7 @@ pub(super) struct Spot {
 
 /// The path from the root to an element: its branch, its leaf within that branch, and its offset within that leaf.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Place {
+struct TreePath {
     branch: usize,
     slot: usize,
     offset: usize,
@@ -151,7 +151,7 @@ impl Tree {
         branches + self.index.unshared_bytes() + self.leaves.leaves.unshared_bytes(of_leaf)
     }
 
-    fn leaf_at(&self, place: Place) -> &Leaf {
+    fn leaf_at(&self, place: TreePath) -> &Leaf {
         self.leaves.get(self.branches[place.branch].leaves[place.slot])
     }
 
@@ -167,14 +167,14 @@ impl Tree {
     }
 
     /// Returns the location of a member, if it exists.
-    pub(super) fn find(&self, hash: u32, member: &[u8]) -> Option<Spot> {
+    pub(super) fn find(&self, hash: u32, member: &[u8]) -> Option<MemberLocation> {
         self.index.find(hash).find_map(|leaf| {
             let offset = self.leaves.get(leaf).find(hash, member)?;
-            Some(Spot { leaf, offset, hash })
+            Some(MemberLocation { leaf, offset, hash })
         })
     }
 
-    pub(super) fn score(&self, spot: Spot) -> f64 {
+    pub(super) fn score(&self, spot: MemberLocation) -> f64 {
         self.leaves.get(spot.leaf).score(spot.offset)
     }
 
@@ -187,9 +187,9 @@ impl Tree {
     }
 
     /// Returns the position of a bound, in the last leaf that begins before it. `None` if the tree is empty.
-    fn locate(&self, bound: &impl Bound) -> Option<Place> {
+    fn locate(&self, bound: &impl Bound) -> Option<TreePath> {
         // In RDB files, the members are in descending order, so each is inserted at the beginning.
-        let first = Place { branch: 0, slot: 0, offset: 0 };
+        let first = TreePath { branch: 0, slot: 0, offset: 0 };
         if bound.score().is_some()
             && !bound.is_before(self.branches.first()?.firsts[0], || self.leaf_at(first).member(0))
         {
@@ -197,40 +197,40 @@ impl Tree {
         }
         let place = self.locate_leaf(bound)?;
         let leaf = self.leaf_at(place);
-        Some(Place { offset: bound.partition(leaf.scores(), |offset| leaf.member(offset)), ..place })
+        Some(TreePath { offset: bound.partition(leaf.scores(), |offset| leaf.member(offset)), ..place })
     }
 
     /// Like [`Tree::locate`], but returns the beginning of the leaf.
-    fn locate_leaf(&self, bound: &impl Bound) -> Option<Place> {
+    fn locate_leaf(&self, bound: &impl Bound) -> Option<TreePath> {
         let begin = |leaf: LeafId| self.leaves.get(leaf).member(0);
         let is_behind = |branch: &Branch| bound.is_before(branch.firsts[0], || begin(branch.leaves[0]));
         let branch_index = self.branches.partition_point(is_behind).saturating_sub(1);
         let branch = self.branches.get(branch_index)?;
         let slot = bound.partition(&branch.firsts, |slot| begin(branch.leaves[slot])).saturating_sub(1);
-        Some(Place { branch: branch_index, slot, offset: 0 })
+        Some(TreePath { branch: branch_index, slot, offset: 0 })
     }
 
     /// Returns the path from the root to the member at `spot`.
-    fn place_of(&self, spot: Spot, member: &[u8]) -> Option<Place> {
-        let holds = |place: &Place| self.branches[place.branch].leaves[place.slot] == spot.leaf;
-        let place = self.locate_leaf(&At(self.score(spot), member))?;
+    fn place_of(&self, spot: MemberLocation, member: &[u8]) -> Option<TreePath> {
+        let holds = |place: &TreePath| self.branches[place.branch].leaves[place.slot] == spot.leaf;
+        let place = self.locate_leaf(&ElementBound(self.score(spot), member))?;
         // If the member is the first in its leaf, the search returns the previous leaf.
         let place = if holds(&place) { Some(place) } else { self.next_leaf(place).filter(holds) };
-        place.map(|place| Place { offset: spot.offset, ..place })
+        place.map(|place| TreePath { offset: spot.offset, ..place })
     }
 
-    fn next_leaf(&self, place: Place) -> Option<Place> {
+    fn next_leaf(&self, place: TreePath) -> Option<TreePath> {
         if place.slot + 1 < self.branches[place.branch].leaves.len() {
-            return Some(Place { slot: place.slot + 1, offset: 0, ..place });
+            return Some(TreePath { slot: place.slot + 1, offset: 0, ..place });
         }
-        (place.branch + 1 < self.branches.len()).then_some(Place {
+        (place.branch + 1 < self.branches.len()).then_some(TreePath {
             branch: place.branch + 1,
             slot: 0,
             offset: 0,
         })
     }
 
-    fn previous_leaf(&self, place: Place) -> Option<Place> {
+    fn previous_leaf(&self, place: TreePath) -> Option<TreePath> {
         let (branch, slot) = match place.slot.checked_sub(1) {
             Some(slot) => (place.branch, slot),
             None => {
@@ -238,23 +238,23 @@ impl Tree {
                 (branch, self.branches[branch].leaves.len() - 1)
             }
         };
-        Some(Place { branch, slot, offset: self.branches[branch].counts[slot] as usize })
+        Some(TreePath { branch, slot, offset: self.branches[branch].counts[slot] as usize })
     }
 
-    fn locate_rank(&self, rank: usize) -> Option<Place> {
+    fn locate_rank(&self, rank: usize) -> Option<TreePath> {
         let (branch, rank) = part_with_rank(self.branches.iter().map(|branch| branch.len), self.len, rank)?;
         let Branch { counts, len, .. } = &self.branches[branch];
         let (slot, offset) = part_with_rank(counts.iter().map(|&count| count as usize), *len, rank)?;
-        Some(Place { branch, slot, offset })
+        Some(TreePath { branch, slot, offset })
     }
 
     /// Returns the elements with these ranks.
     pub(super) fn iter(&self, ranks: Range<usize>) -> Iter<'_> {
         let ranks = ranks.start..ranks.end.min(self.len);
-        let none = Place { branch: 0, slot: 0, offset: 0 };
+        let none = TreePath { branch: 0, slot: 0, offset: 0 };
         let front = self.locate_rank(ranks.start).unwrap_or(none);
         let back = if ranks.len() > 1 { self.locate_rank(ranks.end - 1).unwrap_or(none) } else { front };
-        Iter { tree: self, front, back: Place { offset: back.offset + 1, ..back }, rest: ranks.len() }
+        Iter { tree: self, front, back: TreePath { offset: back.offset + 1, ..back }, rest: ranks.len() }
     }
 
     /// Visits a part of the members. Returns the next cursor, or 0 at the end.
@@ -294,9 +294,9 @@ impl Tree {
 #[derive(Clone)]
 pub(super) struct Iter<'a> {
     tree: &'a Tree,
-    front: Place,
+    front: TreePath,
     /// The position after the last element.
-    back: Place,
+    back: TreePath,
     rest: usize,
 }
 
@@ -342,7 +342,7 @@ impl Tree {
 
     /// Inserts a member into its leaf. If the member is already indexed, `was_in` is the leaf that the index points to.
     fn put_in(&mut self, score: f64, hash: u32, member: Member<'_>, was_in: Option<LeafId>) {
-        let place = self.locate(&At(score, member.bytes())).unwrap_or_else(|| self.add_first_leaf());
+        let place = self.locate(&ElementBound(score, member.bytes())).unwrap_or_else(|| self.add_first_leaf());
         let id = self.branches[place.branch].leaves[place.slot];
         self.leaves.get_mut(id).insert(place.offset, score, hash, member);
         match was_in {
@@ -359,14 +359,14 @@ impl Tree {
     }
 
     /// Creates the first leaf of an empty tree.
-    fn add_first_leaf(&mut self) -> Place {
+    fn add_first_leaf(&mut self) -> TreePath {
         let id = self.leaves.add(Leaf::default());
         self.branches.push(Branch { leaves: vec![id], firsts: vec![0.0], counts: vec![0], len: 0 });
-        Place { branch: 0, slot: 0, offset: 0 }
+        TreePath { branch: 0, slot: 0, offset: 0 }
     }
 
     /// Changes the score of the member at `spot`.
-    pub(super) fn update(&mut self, spot: Spot, score: f64, member: &[u8]) {
+    pub(super) fn update(&mut self, spot: MemberLocation, score: f64, member: &[u8]) {
         if self.stays_in_place(spot, score, member) {
             return self.leaves.get_mut(spot.leaf).set_score(spot.offset, score);
         }
@@ -381,9 +381,9 @@ impl Tree {
 
     /// Whether a member keeps its position in the leaf with a new score. This is the case for most small
     /// changes.
-    fn stays_in_place(&self, Spot { leaf, offset, .. }: Spot, score: f64, member: &[u8]) -> bool {
+    fn stays_in_place(&self, MemberLocation { leaf, offset, .. }: MemberLocation, score: f64, member: &[u8]) -> bool {
         let leaf = self.leaves.get(leaf);
-        let at = At(score, member);
+        let at = ElementBound(score, member);
         offset > 0
             && offset + 1 < leaf.len()
             && at.is_before(leaf.score(offset - 1), || leaf.member(offset - 1))
@@ -391,7 +391,7 @@ impl Tree {
     }
 
     /// Removes the member at `spot`.
-    pub(super) fn remove(&mut self, spot: Spot, member: &[u8]) {
+    pub(super) fn remove(&mut self, spot: MemberLocation, member: &[u8]) {
         if let Some(place) = self.place_of(spot, member) {
             self.remove_at(place, 1);
         }
@@ -410,7 +410,7 @@ impl Tree {
     }
 
     /// Removes `count` elements of one leaf.
-    fn remove_at(&mut self, place: Place, count: usize) {
+    fn remove_at(&mut self, place: TreePath, count: usize) {
         let id = self.branches[place.branch].leaves[place.slot];
         let leaf = self.leaves.get(id);
         for offset in place.offset..place.offset + count {
@@ -420,7 +420,7 @@ impl Tree {
     }
 
     /// Removes `count` elements from a leaf, but not from the index.
-    fn take_out(&mut self, place: Place, count: usize) {
+    fn take_out(&mut self, place: TreePath, count: usize) {
         let id = self.branches[place.branch].leaves[place.slot];
         let leaf = self.leaves.get_mut(id);
         leaf.remove(place.offset, count);
@@ -451,14 +451,14 @@ impl Tree {
         branch.counts.remove(slot);
     }
 
-    fn split_leaf(&mut self, place: Place) {
+    fn split_leaf(&mut self, place: TreePath) {
         let branch = &self.branches[place.branch];
         let id = branch.leaves[place.slot];
         let leaf = self.leaves.get_mut(id);
         // If a set is filled in ascending or descending order, its leaves stay full.
         let is_tail = place.slot + 1 == branch.leaves.len() && place.branch + 1 == self.branches.len();
         let ascending = is_tail && place.offset + 1 == leaf.len();
-        let descending = place == Place { branch: 0, slot: 0, offset: 0 };
+        let descending = place == TreePath { branch: 0, slot: 0, offset: 0 };
         let moved = if descending {
             let rest = leaf.split_off(1);
             std::mem::replace(leaf, rest)
@@ -593,7 +593,7 @@ impl Tree {
                     let (score, member) = (leaf.score(offset), leaf.member(offset));
                     assert!(
                         last.as_ref()
-                            .is_none_or(|(before, held)| At(score, member).is_before(*before, || held))
+                            .is_none_or(|(before, held)| ElementBound(score, member).is_before(*before, || held))
                     );
                     last = Some((score, member.to_vec()));
                     let hash = leaf.hash(offset);
@@ -609,22 +609,22 @@ impl Tree {
 }
 
 impl Tree {
-    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
-        mover.once(|mover| {
-            mover.vec(&mut self.branches);
-            mover.vec(&mut self.leaves.free);
+    pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
+        defragmenter.once(|defragmenter| {
+            defragmenter.vec(&mut self.branches);
+            defragmenter.vec(&mut self.leaves.free);
         });
-        mover.indices(self.branches.len(), |mover, index| {
+        defragmenter.indices(self.branches.len(), |defragmenter, index| {
             let branch = &mut self.branches[index];
-            mover.vec(&mut branch.leaves);
-            mover.vec(&mut branch.firsts);
-            mover.vec(&mut branch.counts);
+            defragmenter.vec(&mut branch.leaves);
+            defragmenter.vec(&mut branch.firsts);
+            defragmenter.vec(&mut branch.counts);
         });
-        self.leaves.leaves.defragment(mover, |leaf, mover| {
-            if let Some(leaf) = mover.shared(leaf) {
-                leaf.defragment(mover);
+        self.leaves.leaves.defragment(defragmenter, |leaf, defragmenter| {
+            if let Some(leaf) = defragmenter.shared(leaf) {
+                leaf.defragment(defragmenter);
             }
         });
-        self.index.defragment(mover);
+        self.index.defragment(defragmenter);
     }
 }

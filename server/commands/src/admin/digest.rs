@@ -58,9 +58,9 @@ pub(super) fn of_dataset(keyspace: &Keyspace) -> Digest {
     let mut all = Digest::default();
     for db in keyspace.dbs().iter().filter(|db| !db.is_empty()) {
         all.mix(&(db.index() as u32).to_be_bytes());
-        let Some(census) = db.keys_census() else { continue };
+        let Some(key_counts) = db.key_counts() else { continue };
         let mut from = 0;
-        while let Some(slot) = census.next(from) {
+        while let Some(slot) = key_counts.next(from) {
             for entry in db.lock(slot).iter() {
                 let mut one = Digest::default();
                 one.mix(entry.key());

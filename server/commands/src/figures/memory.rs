@@ -3,7 +3,7 @@
 use super::Source;
 use super::values::{Decimal, HumanBytes, Percent};
 use config::container::{self, Container};
-use keyspace::compression::Totals;
+use keyspace::compression::CompressionTotals;
 use node::Server;
 use os::memory;
 use os::work_memory::{LUA, SNAPSHOT};
@@ -20,7 +20,7 @@ figures! {
         let usage = Usage::now(server);
         let scripts = &server.scripts;
         let libraries = scripts.libraries.current();
-        let compressed = Totals::now();
+        let compressed = CompressionTotals::now();
     } {
         /// Allocated memory, which maxmemory limits.
         used_memory: u64 = usage.used => gauge("redis_memory_used_bytes");

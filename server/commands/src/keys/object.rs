@@ -57,7 +57,7 @@ fn object_idletime(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn object_refcount(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let value = cx.keys.look_quietly(args.key()?).map(Entry::value);
     // Redis shares no objects if the eviction policy needs access data for each key.
-    let shares = cx.settings.maxmemory_bytes == 0 || !cx.settings.maxmemory_policy.goes_by_access();
+    let shares = cx.settings.maxmemory_bytes == 0 || !cx.settings.maxmemory_policy.uses_access_bits();
     match value {
         None => cx.reply.null(),
         Some(ValueRef::Int(n)) if shares && (0..SHARED_INTEGERS).contains(&n) => {

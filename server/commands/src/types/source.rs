@@ -3,7 +3,7 @@
 use foldhash::HashSet;
 use keyspace::listpack::Element;
 use keyspace::types::set::LiveMembers;
-use keyspace::types::zset::{Scored, ZSetValue};
+use keyspace::types::zset::{ScoredMember, ZSetValue};
 use keyspace::{Object, ValueRef};
 use std::cmp::Reverse;
 use std::ops::ControlFlow;
@@ -46,7 +46,7 @@ impl<'k> Source<'k> {
         }
     }
 
-    fn prefetch(self, batch: &[Scored<'_>]) {
+    fn prefetch(self, batch: &[ScoredMember<'_>]) {
         let members = batch.iter().map(|&(member, _)| member);
         match self {
             Source::Set(live) => live.set.prefetch(members),
@@ -55,7 +55,7 @@ impl<'k> Source<'k> {
     }
 
     /// Looks up each of the `members`, and removes those that this source has.
-    fn remove_from(self, members: &mut Vec<Scored<'_>>) {
+    fn remove_from(self, members: &mut Vec<ScoredMember<'_>>) {
         let mut kept = 0;
         for index in 0..members.len() {
             if index.is_multiple_of(ZSetValue::PREFETCHED) {
@@ -98,7 +98,7 @@ impl<'k> Source<'k> {
 /// Returns the members of the first source that are in no other source, in order. `None` is a missing key.
 ///
 /// Each other source costs time proportional to its size or to the number of remaining members, whichever is less.
-pub(super) fn subtract<'k>(sources: &[Option<Source<'k>>]) -> Vec<Scored<'k>> {
+pub(super) fn subtract<'k>(sources: &[Option<Source<'k>>]) -> Vec<ScoredMember<'k>> {
     /// Collecting a member of a small source takes about as long as this many lookups.
     const COLLECTING_COST: usize = 2;
     let Some((Some(first), others)) = sources.split_first() else { return Vec::new() };

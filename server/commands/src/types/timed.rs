@@ -3,7 +3,7 @@
 use crate::common::expiry::{ExpiryConditions, ExpiryUnit};
 use crate::common::prelude::*;
 use crate::common::type_commands::TypeCommands;
-use keyspace::types::Timed;
+use keyspace::types::ExpiringFields;
 use persistence::Feature;
 use persistence::aof::wrapped::Wrapper;
 use protocol::Argv;
@@ -21,7 +21,7 @@ pub(super) struct Action {
 }
 
 /// The command names and keywords that a type uses for per-field expiry.
-pub(super) trait FieldExpiryCommands: Timed + TypeCommands {
+pub(super) trait FieldExpiryCommands: ExpiringFields + TypeCommands {
     const FEATURE: &'static Feature;
     /// The word before the number of fields.
     const KEYWORD: &'static [u8];
@@ -43,7 +43,7 @@ pub(super) fn is_past(cx: &Cx<'_>, at_ms: i64) -> bool {
 }
 
 /// Whether Valkey's rules apply. Valkey supports per-field expiry only for hashes.
-fn is_of_valkey<T: Timed>(cx: &Cx<'_>) -> bool {
+fn is_of_valkey<T: ExpiringFields>(cx: &Cx<'_>) -> bool {
     T::TYPE == Type::Hash && cx.settings.identity == Identity::Valkey
 }
 
@@ -175,7 +175,7 @@ pub(super) fn expire<T: FieldExpiryCommands>(cx: &mut Cx<'_>, key: &[u8], args: 
 }
 
 /// Replies with the expiry of each field.
-pub(super) fn reply_expiry<T: Timed>(
+pub(super) fn reply_expiry<T: ExpiringFields>(
     cx: &mut Cx<'_>,
     key: &[u8],
     fields: Argv<'_>,

@@ -31,7 +31,7 @@ impl KeyEncoder {
         let now_ms = os::data_clock::now_ms();
         let access = match settings.maxmemory_policy {
             policy if policy.is_lfu() => Access::Freq { now_ms, knobs: settings.lfu_knobs() },
-            policy if policy.goes_by_access() => Access::Idle { now_ms },
+            policy if policy.uses_access_bits() => Access::Idle { now_ms },
             _ => Access::None,
         };
         let options = EncodeOptions { dialect, compress: settings.rdb_compression, access };

@@ -2,7 +2,7 @@
 
 use config::Settings;
 use config::container::{self, Container};
-use keyspace::defrag::Progress;
+use keyspace::defrag::PassStatus;
 use node::Server;
 use os::clock::{self, MIN_REST};
 use os::work_memory::{BUS, LUA, QUEUED, SEARCHES, SNAPSHOT};
@@ -221,17 +221,17 @@ impl MemoryMonitor<'_> {
         let cycle = Duration::from_micros(settings.defrag_cycle_micros).min(BUSY_INTERVAL);
         let mut progress = data.defrag().step(data.keyspace(), settings);
         let mut waited = Duration::ZERO;
-        while progress == Progress::Continues && began.elapsed() < BUSY_INTERVAL.min(cycle + waited) {
+        while progress == PassStatus::Continues && began.elapsed() < BUSY_INTERVAL.min(cycle + waited) {
             waited += self.throttle.pause_if_due();
             progress = data.defrag().step(data.keyspace(), settings);
         }
-        if progress == Progress::Complete {
+        if progress == PassStatus::Complete {
             self.pass = PassState::Complete;
         }
         // Cap the measured time, because any excess was spent waiting for a core.
         let took = began.elapsed().saturating_sub(waited).min(cycle + Duration::from_millis(1));
         let rest = took * (100 - data.defrag().cpu_percent()) / data.defrag().cpu_percent();
-        rest.saturating_sub(waited).max(if progress == Progress::Blocked {
+        rest.saturating_sub(waited).max(if progress == PassStatus::Blocked {
             BLOCKED_DELAY
         } else {
             Duration::ZERO

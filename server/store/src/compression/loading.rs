@@ -6,7 +6,7 @@
 use super::Worker;
 use crate::Dataset;
 use keyspace::Keyspace;
-use keyspace::compression::{DictionaryContent, Preference};
+use keyspace::compression::{DictionaryContent, DictionaryPreference};
 use os::clock;
 use std::cell::Cell;
 use std::time::Duration;
@@ -86,7 +86,7 @@ impl Dataset {
     }
 
     pub fn review_loaded(&self, keyspace: &Keyspace) {
-        Worker::new(self, keyspace, &mut self.compression_state_of(keyspace)).review(Preference::Current, || ());
+        Worker::new(self, keyspace, &mut self.compression_state_of(keyspace)).review(DictionaryPreference::Current, || ());
     }
 
     /// Finishes the work that must be done before commands may evict the loaded keys.
@@ -108,7 +108,7 @@ impl Dataset {
             && worker.upkeep.schedule.has_changed(&figures)
         {
             let needs_any_gain = !has_dictionary && figures.is_over_limit();
-            worker.review(if needs_any_gain { Preference::New } else { Preference::Current }, || ());
+            worker.review(if needs_any_gain { DictionaryPreference::New } else { DictionaryPreference::Current }, || ());
             worker.convert_while(has_time);
         }
     }

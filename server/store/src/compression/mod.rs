@@ -14,8 +14,8 @@ pub use loading::LoadedItem;
 use crate::{Dataset, Throttle, exceeds};
 use config::container::{Container, system_memory_bytes};
 use keyspace::Keyspace;
-use keyspace::compression::{Conversion, DictionaryContent, Preference, Totals, Verdict};
-use keyspace::defrag::Progress;
+use keyspace::compression::{RecompressionPass, DictionaryContent, DictionaryPreference, CompressionTotals, ReviewOutcome};
+use keyspace::defrag::PassStatus;
 use os::work_memory::QUEUED;
 use os::{clock, log};
 use parking_lot::{Mutex, MutexGuard};
@@ -69,7 +69,7 @@ struct CompressionState {
     generation: u64,
     schedule: Schedule,
     /// The running conversion, and the time spent on it so far.
-    conversion: Option<(Conversion, Duration)>,
+    conversion: Option<(RecompressionPass, Duration)>,
     /// Some keys may predate compression. This forces a conversion, because a sample can miss the keys that benefit
     /// most.
     has_unvisited_keys: bool,
@@ -111,7 +111,7 @@ impl<'a> Worker<'a> {
         self.state.schedule.is_outgrown(&self.figures())
     }
 
-    fn review(&mut self, preference: Preference, mut pause: impl FnMut()) {
+    fn review(&mut self, preference: DictionaryPreference, mut pause: impl FnMut()) {
         let before = self.figures();
         let mut charge = QUEUED.charge(0);
         let mut pace = |work_bytes| {
@@ -121,19 +121,19 @@ impl<'a> Worker<'a> {
         let verdict =
             self.keyspace.compression().review(self.keyspace, preference, &mut self.state.rng, &mut pace);
         let now_ms = clock::steady_ms();
-        let is_renewed = matches!(verdict, Verdict::Replaced(_)) || preference == Preference::New;
+        let is_renewed = matches!(verdict, ReviewOutcome::Replaced(_)) || preference == DictionaryPreference::New;
         self.state.schedule.note_review(Figures { now_ms, ..before }, now_ms - before.now_ms, is_renewed);
         match verdict {
-            Verdict::Replaced(conversion) => {
+            ReviewOutcome::Replaced(conversion) => {
                 self.data.compression.trainings.fetch_add(1, Relaxed);
                 self.begin_conversion(conversion);
             }
-            Verdict::Unchanged if !self.state.has_unvisited_keys && !is_renewed => {}
-            Verdict::Unchanged | Verdict::Convert => self.begin_conversion(Conversion::default()),
+            ReviewOutcome::Unchanged if !self.state.has_unvisited_keys && !is_renewed => {}
+            ReviewOutcome::Unchanged | ReviewOutcome::Convert => self.begin_conversion(RecompressionPass::default()),
         }
     }
 
-    fn begin_conversion(&mut self, conversion: Conversion) {
+    fn begin_conversion(&mut self, conversion: RecompressionPass) {
         self.state.conversion = Some((conversion, Duration::ZERO));
         (self.state.has_unvisited_keys, self.state.steps_over_limit) = (false, 0);
     }
@@ -146,16 +146,16 @@ impl<'a> Worker<'a> {
     }
 
     /// Runs one step of the current conversion.
-    fn convert(&mut self) -> Progress {
-        let Some((conversion, took)) = &mut self.state.conversion else { return Progress::Complete };
+    fn convert(&mut self) -> PassStatus {
+        let Some((conversion, took)) = &mut self.state.conversion else { return PassStatus::Complete };
         let began = clock::monotonic();
         let progress = conversion.step(self.keyspace);
-        if progress != Progress::Blocked {
+        if progress != PassStatus::Blocked {
             *took += began.elapsed();
         }
         self.state.steps_over_limit =
             if self.data.exceeds_memory_limit() { self.state.steps_over_limit + 1 } else { 0 };
-        if progress == Progress::Complete {
+        if progress == PassStatus::Complete {
             let figures = self.data.compression_figures(self.keyspace);
             self.state.schedule.note_conversion(figures, took.as_millis() as i64, conversion.freed_bytes());
             self.state.conversion = None;
@@ -182,8 +182,8 @@ impl Dataset {
     pub fn set_compression(&self, is_on: bool) {
         self.keyspace.compression().set_on(is_on);
         self.limits.request_plan();
-        let plain_bytes = self.counted_bytes() + Totals::now().saved_bytes;
-        if !is_on && Totals::now().strings > 0 && plain_bytes > self.smallest_limit_bytes() {
+        let plain_bytes = self.counted_bytes() + CompressionTotals::now().saved_bytes;
+        if !is_on && CompressionTotals::now().strings > 0 && plain_bytes > self.smallest_limit_bytes() {
             log::warning(&format!(
                 "WARNING: value-compression is off. The dataset needs about {plain_bytes} bytes when its strings are written or \
                  loaded again, which is more than the memory limit."
@@ -233,13 +233,13 @@ impl Dataset {
         let mut worker = Worker::new(self, &self.keyspace, &mut guard);
         let continues = match worker.convert() {
             // A review would see only the keys that have been restored so far.
-            Progress::Complete if self.restore.has_dictionary() && !self.exceeds_memory_limit() => false,
-            Progress::Complete => {
+            PassStatus::Complete if self.restore.has_dictionary() && !self.exceeds_memory_limit() => false,
+            PassStatus::Complete => {
                 let due = worker.state.schedule.due(&worker.figures());
                 due.map(|preference| worker.review(preference, || _ = throttle.pause_if_due())).is_some()
             }
-            Progress::Blocked => self.compression.has_waiters.load(Relaxed),
-            Progress::Continues => true,
+            PassStatus::Blocked => self.compression.has_waiters.load(Relaxed),
+            PassStatus::Continues => true,
         };
         worker.publish_status();
         MutexGuard::unlock_fair(guard);

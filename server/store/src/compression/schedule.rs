@@ -1,6 +1,6 @@
 //! Decides when the dictionary is reviewed.
 
-use keyspace::compression::Preference;
+use keyspace::compression::DictionaryPreference;
 
 /// The minimum number of new keys that triggers a review.
 const MIN_NEW_KEYS: usize = 64;
@@ -70,14 +70,14 @@ impl Schedule {
     }
 
     /// Returns the kind of review that is due.
-    pub(super) fn due(&self, now: &Figures) -> Option<Preference> {
+    pub(super) fn due(&self, now: &Figures) -> Option<DictionaryPreference> {
         if now.now_ms >= self.renew_at_ms {
-            return Some(Preference::New);
+            return Some(DictionaryPreference::New);
         }
         let are_few = self.changes(now) < now.keys as u64 / FEW_CHANGES_DIVISOR;
         let rest_ms = self.rest_ms * if are_few { FEW_CHANGES_DIVISOR as i64 } else { 1 };
         let has_rested = self.has_changed(now) && now.now_ms >= self.last.now_ms + rest_ms;
-        (has_rested || self.is_outgrown(now)).then_some(Preference::Current)
+        (has_rested || self.is_outgrown(now)).then_some(DictionaryPreference::Current)
     }
 
     /// Records a finished review. `is_renewed` means that it replaced the dictionary, or tried to because of the
@@ -105,7 +105,7 @@ mod tests {
     const REVIEWED: Figures =
         Figures { now_ms: 0, used_bytes: 1600, limit_bytes: 10_000, keys: 800, changes: 0 };
 
-    fn due(now: Figures) -> Option<Preference> {
+    fn due(now: Figures) -> Option<DictionaryPreference> {
         let mut schedule = Schedule::new(Figures::default());
         schedule.note_review(REVIEWED, 30, false);
         schedule.due(&now)
@@ -138,6 +138,6 @@ mod tests {
     #[test]
     fn without_changes_only_the_age_counts() {
         let at = |now_ms| due(Figures { now_ms, ..REVIEWED });
-        assert_eq!([at(MAX_AGE_MS - 1), at(MAX_AGE_MS)], [None, Some(Preference::New)]);
+        assert_eq!([at(MAX_AGE_MS - 1), at(MAX_AGE_MS)], [None, Some(DictionaryPreference::New)]);
     }
 }

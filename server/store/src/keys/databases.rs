@@ -56,7 +56,7 @@ impl Keys<'_> {
 
     /// Returns the number of keys in the current database, including changes of the running transaction.
     pub fn count(&mut self) -> usize {
-        self.guards.each_mut(SlotGuard::update_census);
+        self.guards.each_mut(SlotGuard::publish_counts);
         database(self.data, self.db).visible_len()
     }
 }

@@ -5,7 +5,7 @@
 //! cycle, unless there are only a few.
 
 use super::Keys;
-use keyspace::types::Timed;
+use keyspace::types::ExpiringFields;
 use keyspace::types::hash::{HashValue, LiveFields};
 use keyspace::types::set::{LiveMembers, SetValue};
 use keyspace::{Entry, Ref, TimedMut};
@@ -63,7 +63,7 @@ impl Keys<'_> {
 
     /// Like [`Keys::typed_mut`], for a hash or set. The caller may only use the fields `names`, because others may have expired.
     #[inline]
-    pub fn timed_mut<'k, 'n, T: Timed>(
+    pub fn timed_mut<'k, 'n, T: ExpiringFields>(
         &'k mut self,
         key: &'k [u8],
         names: impl IntoIterator<Item = &'n [u8]>,
@@ -74,7 +74,7 @@ impl Keys<'_> {
 
     /// Like [`Keys::timed_mut`], but creates the key if necessary. The caller must add a field.
     #[inline]
-    pub fn get_or_create_timed<'k, 'n, T: Timed>(
+    pub fn get_or_create_timed<'k, 'n, T: ExpiringFields>(
         &'k mut self,
         key: &'k [u8],
         names: impl IntoIterator<Item = &'n [u8]>,

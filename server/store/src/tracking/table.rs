@@ -3,7 +3,7 @@
 
 use super::{Invalidations, Tracking};
 use command_table::DbSlot;
-use keyspace::side::Readers;
+use keyspace::side::TrackingClients;
 use keyspace::{Db, Keyspace, SlotGuard};
 use os::clock;
 use parking_lot::Mutex;
@@ -63,7 +63,7 @@ impl KeyTable {
     }
 
     /// Applies `change` to a slot's tracked keys, and updates the counts.
-    fn change<R>(&self, slot: &mut SlotGuard<'_>, change: impl FnOnce(&mut Readers) -> R) -> R {
+    fn change<R>(&self, slot: &mut SlotGuard<'_>, change: impl FnOnce(&mut TrackingClients) -> R) -> R {
         let place = (slot.db_index(), slot.slot());
         let readers = &mut slot.side_mut().tracked;
         let (keys, items) = (readers.key_count(), readers.item_count());

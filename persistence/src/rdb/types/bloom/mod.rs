@@ -9,7 +9,7 @@ use crate::aof::commands::command;
 use crate::rdb::input::Input;
 use crate::rdb::module_value::ModuleWriter;
 use keyspace::ValueType;
-use keyspace::types::bloom::{BitmapBuilder, BloomValue, Growth, HEADER_CURSOR, Layer, Shape};
+use keyspace::types::bloom::{BitmapBuilder, BloomValue, GrowthPolicy, HEADER_CURSOR, Layer, LayerParams};
 
 const VERSION: u64 = 4;
 /// Maximum chunk size in the BF.LOADCHUNK commands that rebuild a filter.
@@ -48,7 +48,7 @@ impl Codec for BloomValue {
     fn decode(decoder: &mut Decoder<'_, impl Read>, _: Form) -> Result<Option<Value>, RdbError> {
         let input = &mut *decoder.input;
         let (count, layer_count) = (input.module_unsigned()?, input.module_unsigned()?);
-        let growth = Growth::from_options(input.module_unsigned()?, input.module_unsigned()?);
+        let growth = GrowthPolicy::from_options(input.module_unsigned()?, input.module_unsigned()?);
         let growth =
             growth.ok_or_else(|| input.corrupt("Invalid options of a Bloom filter, or of RedisBloom 1"))?;
         let layers = (0..layer_count).map(|_| layer(input)).collect::<Result<_, _>>()?;
@@ -75,7 +75,7 @@ impl Codec for BloomValue {
 }
 
 fn layer(input: &mut Input<impl Read>) -> Result<Layer, RdbError> {
-    let shape = Shape {
+    let shape = LayerParams {
         capacity: input.module_unsigned()?,
         error_rate: input.module_double()?,
         hashes: input.module_unsigned()?.try_into().unwrap_or(0),

@@ -5,7 +5,7 @@ use super::timed::{self, EXPIRY_LIMIT_MS};
 use crate::aof::commands::batches;
 use crate::rdb::encode::put_len;
 use keyspace::intset::Intset;
-use keyspace::types::Timed;
+use keyspace::types::ExpiringFields;
 use keyspace::types::set::{SetEncoding, SetValue};
 use keyspace::{Keyspace, Type};
 

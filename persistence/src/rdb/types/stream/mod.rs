@@ -20,7 +20,7 @@ use crate::rdb::encode::put_len;
 use crate::rdb::input::Input;
 use keyspace::types::Limits;
 use keyspace::types::stream::{
-    Consumer, Group, GroupCorrupt, GroupLoader, Node, StreamId, StreamMarks, StreamValue,
+    Consumer, Group, GroupCorrupt, GroupLoader, Node, StreamId, StreamMetadata, StreamValue,
 };
 use keyspace::{Keyspace, Type};
 use state::{put_idempotency, put_released, read_idempotency};
@@ -174,7 +174,7 @@ fn stream(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<StreamValue,
     let (len, last_id) = (decoder.input.len()?, stream_id(decoder.input)?);
     let marks = match kind {
         kind::STREAM_LISTPACKS => None,
-        _ => Some(StreamMarks {
+        _ => Some(StreamMetadata {
             len,
             last_id,
             first_id: stream_id(decoder.input)?,

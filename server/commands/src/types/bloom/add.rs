@@ -8,7 +8,7 @@ use crate::common::prelude::*;
 use crate::common::room::MemoryCheck;
 use config::Settings;
 use keyspace::object::TypedValue;
-use keyspace::types::bloom::{BloomValue, CAPACITY_MAX, EXPANSION_MAX, Full, Growth};
+use keyspace::types::bloom::{BloomValue, CAPACITY_MAX, EXPANSION_MAX, FilterFull, GrowthPolicy};
 use keyspace::types::number::parse_double;
 use protocol::Argv;
 use protocol::number::parse_i64;
@@ -17,13 +17,13 @@ use protocol::number::parse_i64;
 struct Options {
     capacity: u64,
     error_rate: f64,
-    growth: Growth,
+    growth: GrowthPolicy,
 }
 
 impl Options {
     fn default_of(settings: &Settings) -> Options {
         let expansion = settings.bloom_expansion;
-        let growth = Growth { expansion, is_scaling: expansion > 0 };
+        let growth = GrowthPolicy { expansion, is_scaling: expansion > 0 };
         Options { capacity: settings.bloom_capacity, error_rate: settings.bloom_error_rate, growth }
     }
 
@@ -64,7 +64,7 @@ fn reserve_options(argv: Argv<'_>, settings: &Settings) -> Result<Options, Reply
         match argv.iter().nth(at + 1).map(parse_i64) {
             None => return fail("ERR no expansion"),
             Some(None) => return fail("ERR bad expansion"),
-            Some(Some(0)) => growth = Growth { expansion: 0, is_scaling: false },
+            Some(Some(0)) => growth = GrowthPolicy { expansion: 0, is_scaling: false },
             Some(Some(_)) if !growth.is_scaling => return fail("Nonscaling filters cannot expand"),
             Some(Some(expansion @ 1..=EXPANSION_MAX)) => growth.expansion = expansion as u32,
             Some(Some(_)) => return fail("ERR expansion must be in the range [0, 32768]"),
@@ -206,9 +206,9 @@ fn add_item(filter: &mut BloomValue, item: &[u8], room: MemoryCheck<'_>) -> Resu
     loop {
         match filter.insert(item) {
             Ok(is_added) => return Ok(is_added),
-            Err(Full::NeedsLayer(shape)) => room.check(shape.bytes()).map(|()| filter.grow(shape))?,
-            Err(Full::NonScaling) => return Err(NON_SCALING),
-            Err(Full::Exhausted) => return Err(ReplyError::of_state("ERR problem inserting into filter")),
+            Err(FilterFull::NeedsLayer(shape)) => room.check(shape.bytes()).map(|()| filter.grow(shape))?,
+            Err(FilterFull::NonScaling) => return Err(NON_SCALING),
+            Err(FilterFull::Exhausted) => return Err(ReplyError::of_state("ERR problem inserting into filter")),
         }
     }
 }

@@ -6,7 +6,7 @@ mod type_commands;
 
 use crate::common::prelude::*;
 use crate::common::{bounded, count_to_pop, element, keys_to_pop, positive};
-use keyspace::types::list::{End, ListValue, Place, index_range};
+use keyspace::types::list::{End, ListValue, InsertSide, index_range};
 use std::ops::{ControlFlow, Range};
 
 fn push(cx: &mut Cx<'_>, args: &mut Args<'_>, end: End, creates: bool) -> HandlerResult {
@@ -278,9 +278,9 @@ fn lrem(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn linsert(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let place = if args.flag("AFTER") {
-        Place::After
+        InsertSide::After
     } else if args.flag("BEFORE") {
-        Place::Before
+        InsertSide::Before
     } else {
         return Err(ReplyError::SYNTAX);
     };

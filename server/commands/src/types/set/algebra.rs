@@ -7,7 +7,7 @@ use crate::types::timed::log_all_times;
 use keyspace::Ref;
 use keyspace::listpack::Element;
 use keyspace::types::set::{LiveMembers, SetBuilder, SetValue};
-use keyspace::types::{Limits, Timed};
+use keyspace::types::{Limits, ExpiringFields};
 use std::ops::ControlFlow;
 use store::Keys;
 

@@ -6,7 +6,7 @@ use crate::common::expiry::{ExpiryConditions, Expiry};
 use crate::common::prelude::*;
 use crate::types::hash::syntax::{at_ms, only_one_of};
 use crate::types::timed::{self, Action, ExpireArgs, FieldExpiryCommands};
-use keyspace::types::Timed;
+use keyspace::types::ExpiringFields;
 use keyspace::types::set::SetValue;
 use persistence::Feature;
 use persistence::rdb::types::set::MEMBER_EXPIRY;

@@ -9,7 +9,7 @@ use crate::common::{
     ScanOptions, ScanTarget, delete, random_count, element, positive, random_rounds, reply_empty_scan, reply_scan,
     scan_cursor,
 };
-use keyspace::types::Timed;
+use keyspace::types::ExpiringFields;
 use keyspace::types::set::SetValue;
 use protocol::Argv;
 

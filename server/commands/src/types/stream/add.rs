@@ -4,7 +4,7 @@ use super::idempotency::{IdmpOption, report_change, take_idmp_option};
 use super::log;
 use super::*;
 use keyspace::types::Limits;
-use keyspace::types::stream::{AppendError, Message, NewId, Trim, TrimTo, Trimmed, content_id};
+use keyspace::types::stream::{AppendError, Message, NewId, Trim, TrimTo, TrimResult, content_id};
 
 /// The options of XADD and XTRIM.
 #[derive(Default)]
@@ -16,7 +16,7 @@ struct Options<'a> {
     threshold_at: usize,
     no_mkstream: bool,
     new_id: Option<NewId>,
-    references: Option<References>,
+    references: Option<ReferencePolicy>,
     sender: Option<IdmpOption<'a>>,
 }
 
@@ -263,9 +263,9 @@ fn refuse(cx: &mut Cx<'_>, key: &[u8], is_new: bool, error: AppendError) -> Hand
     Err(state_error(error))
 }
 
-fn trim_with(stream: &mut StreamValue, trim: &Trim, references: References) -> Trimmed {
+fn trim_with(stream: &mut StreamValue, trim: &Trim, references: ReferencePolicy) -> TrimResult {
     match references {
-        References::Keep => Trimmed { from_front: stream.trim(trim), ..Trimmed::default() },
+        ReferencePolicy::Keep => TrimResult { from_front: stream.trim(trim), ..TrimResult::default() },
         _ => stream.trim_with(trim, references),
     }
 }

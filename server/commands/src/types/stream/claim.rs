@@ -4,7 +4,7 @@ use super::group::touch_consumer;
 use super::log;
 use super::log::{PendingEntryState, Progress};
 use super::*;
-use keyspace::types::stream::{AutoClaim, Claim, Claimed, Gone};
+use keyspace::types::stream::{AutoClaimOptions, ClaimOptions, ClaimOutcome, DeletedEntry};
 
 /// The key, the group and the new consumer of claimed entries.
 struct Target<'a> {
@@ -25,16 +25,16 @@ impl<'a> Target<'a> {
     }
 
     /// Logs the result of claiming an entry, if there is one.
-    fn log(&self, cx: &mut Cx<'_>, id: StreamId, claimed: &Claimed, last_id: StreamId) {
+    fn log(&self, cx: &mut Cx<'_>, id: StreamId, claimed: &ClaimOutcome, last_id: StreamId) {
         let (consumer, delivery_time_ms, delivery_count) = match claimed {
-            Claimed::Left => return,
-            Claimed::Taken { delivery_time_ms, delivery_count } => {
+            ClaimOutcome::Left => return,
+            ClaimOutcome::Taken { delivery_time_ms, delivery_count } => {
                 (self.consumer, *delivery_time_ms, *delivery_count)
             }
-            Claimed::Gone(Gone { owner: Some(owner), delivery_time_ms, delivery_count }) => {
+            ClaimOutcome::DeletedEntry(DeletedEntry { owner: Some(owner), delivery_time_ms, delivery_count }) => {
                 (&owner[..], *delivery_time_ms, *delivery_count)
             }
-            Claimed::Gone(Gone { owner: None, .. }) => {
+            ClaimOutcome::DeletedEntry(DeletedEntry { owner: None, .. }) => {
                 cx.keys.changed_quietly(1);
                 return log::with_ids(cx, &[b"XACK", self.key, self.group], &[id]);
             }
@@ -116,9 +116,9 @@ impl Options {
     }
 
     /// A time that is invalid or in the future counts as now, because clocks differ.
-    fn claim(&self, min_idle_ms: i64, now_ms: i64) -> Claim {
+    fn claim(&self, min_idle_ms: i64, now_ms: i64) -> ClaimOptions {
         let time_ms = self.delivery_time_ms.filter(|time_ms| (0..=now_ms).contains(time_ms));
-        Claim {
+        ClaimOptions {
             min_idle_ms,
             delivery_time_ms: time_ms.unwrap_or(now_ms),
             delivery_count: self.delivery_count,
@@ -149,9 +149,9 @@ fn xclaim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let mut taken = 0;
     for id in ids {
         let claimed = target.stream(cx)?.claim(target.group, target.consumer, id, &claim, now_ms);
-        let claimed = claimed.unwrap_or(Claimed::Left);
+        let claimed = claimed.unwrap_or(ClaimOutcome::Left);
         target.log(cx, id, &claimed, progress.last_id);
-        if let Claimed::Taken { .. } = claimed {
+        if let ClaimOutcome::Taken { .. } = claimed {
             target.reply(cx, id, options.just_id);
             taken += 1;
         }
@@ -177,7 +177,7 @@ fn xautoclaim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let found = target.check(cx);
     let min_idle_ms = integer(args, "ERR Invalid min-idle-time argument for XAUTOCLAIM")?.max(0);
     let start = StreamId::parse_start(args.bytes()?).map_err(stream_error)?;
-    let mut how = AutoClaim { start, min_idle_ms, count: 100, just_id: false };
+    let mut how = AutoClaimOptions { start, min_idle_ms, count: 100, just_id: false };
     while !args.is_empty() {
         if option(args, "COUNT") {
             how.count = args.i64_in(1..=COUNT_MAX, ReplyError::fixed("ERR COUNT must be > 0"))? as usize;
@@ -197,7 +197,7 @@ fn xautoclaim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         target.log(cx, *id, outcome, last_id);
     }
     cx.keys.unchanged();
-    let is_gone = |(_, outcome): &&(StreamId, Claimed)| matches!(outcome, Claimed::Gone(_));
+    let is_gone = |(_, outcome): &&(StreamId, ClaimOutcome)| matches!(outcome, ClaimOutcome::DeletedEntry(_));
     let (gone, taken): (Vec<_>, Vec<_>) = claimed.entries.iter().partition(is_gone);
     cx.reply.array(3);
     reply_id(&mut cx.reply, claimed.next);

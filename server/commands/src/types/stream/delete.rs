@@ -14,7 +14,7 @@ enum Outcome {
 
 /// The arguments of XDELEX and XACKDEL after the key and the group.
 struct Request<'a> {
-    references: References,
+    references: ReferencePolicy,
     /// The unparsed IDs. They are parsed only if the stream exists.
     ids: IdList<'a>,
 }
@@ -46,7 +46,7 @@ impl<'a> Request<'a> {
 /// Deletes entries, and remembers what must be logged.
 #[derive(Default)]
 struct Deletion {
-    references: References,
+    references: ReferencePolicy,
     deleted: Vec<StreamId>,
     /// The entries that must not stay pending in any group.
     unreferenced: Vec<StreamId>,
@@ -56,8 +56,8 @@ impl Deletion {
     /// Deletes an entry. `group` is the one that has just acknowledged it, if any.
     fn delete(&mut self, stream: &mut StreamValue, id: StreamId, group: &[u8]) -> Outcome {
         match self.references {
-            References::Respect if stream.is_referred_to(id, group) => return Outcome::StillReferenced,
-            References::Delete => self.unreferenced.push(id),
+            ReferencePolicy::Respect if stream.is_referred_to(id, group) => return Outcome::StillReferenced,
+            ReferencePolicy::Delete => self.unreferenced.push(id),
             _ => {}
         }
         if stream.delete_all(&[id]) == 0 {

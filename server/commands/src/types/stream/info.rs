@@ -3,7 +3,7 @@
 use super::*;
 use crate::common::help::help;
 use config::Identity;
-use keyspace::types::stream::{Consumer, Group as ConsumerGroup, Idempotency, Pending};
+use keyspace::types::stream::{Consumer, Group as ConsumerGroup, Idempotency, PendingEntry};
 
 /// The default number of entries, and of pending entries, that FULL shows.
 const FULL_COUNT: usize = 10;
@@ -156,7 +156,7 @@ fn full_consumer(reply: &mut Reply<'_>, group: &ConsumerGroup, consumer: &Consum
     });
 }
 
-fn full_pending(reply: &mut Reply<'_>, id: StreamId, owner: Option<&[u8]>, pending: &Pending) {
+fn full_pending(reply: &mut Reply<'_>, id: StreamId, owner: Option<&[u8]>, pending: &PendingEntry) {
     reply.array(3 + usize::from(owner.is_some()));
     reply_id(reply, id);
     if let Some(owner) = owner {

@@ -2,7 +2,7 @@
 //! the current time.
 
 use super::*;
-use keyspace::types::stream::{Acknowledged, Group as ConsumerGroup, Trimmed};
+use keyspace::types::stream::{AcksByGroup, Group as ConsumerGroup, TrimResult};
 use persistence::aof::wrapped::Wrapper;
 
 /// The maximum number of IDs in a logged XCLAIM.
@@ -126,12 +126,12 @@ pub(super) fn with_ids(cx: &mut Cx<'_>, head: &[&[u8]], ids: &[StreamId]) {
     }
 }
 
-pub(super) fn acknowledged(cx: &mut Cx<'_>, key: &[u8], acknowledged: &Acknowledged) {
+pub(super) fn acknowledged(cx: &mut Cx<'_>, key: &[u8], acknowledged: &AcksByGroup) {
     acknowledged.iter().for_each(|(group, ids)| with_ids(cx, &[b"XACK", key, group], ids));
 }
 
 /// Logs a trim after which the stream has `len` entries.
-pub(super) fn trim(cx: &mut Cx<'_>, key: &[u8], trimmed: &Trimmed, len: usize) {
+pub(super) fn trim(cx: &mut Cx<'_>, key: &[u8], trimmed: &TrimResult, len: usize) {
     if trimmed.from_front > 0 {
         let len = len + trimmed.from_middle.len();
         cx.keys.log_also(&[b"XTRIM", key, b"MAXLEN", itoa::Buffer::new().format(len).as_bytes()]);

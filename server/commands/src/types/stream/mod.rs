@@ -20,7 +20,7 @@ mod type_commands;
 
 use crate::common::element;
 use crate::common::prelude::*;
-use keyspace::types::stream::{Entry as StreamEntry, References, StreamId, StreamValue};
+use keyspace::types::stream::{Entry as StreamEntry, ReferencePolicy, StreamId, StreamValue};
 use protocol::{Argv, Reply};
 use std::fmt::Display;
 
@@ -70,12 +70,12 @@ impl<'a> IdList<'a> {
 }
 
 /// Reads KEEPREF, DELREF or ACKED into `references`. Returns false for another argument, and for a second of these.
-fn take_references(args: &mut Args<'_>, references: &mut Option<References>) -> bool {
+fn take_references(args: &mut Args<'_>, references: &mut Option<ReferencePolicy>) -> bool {
     if references.is_some() {
         return false;
     }
     let words =
-        [("KEEPREF", References::Keep), ("DELREF", References::Delete), ("ACKED", References::Respect)];
+        [("KEEPREF", ReferencePolicy::Keep), ("DELREF", ReferencePolicy::Delete), ("ACKED", ReferencePolicy::Respect)];
     *references = words.into_iter().find(|(word, _)| args.flag(word)).map(|(_, meaning)| meaning);
     references.is_some()
 }

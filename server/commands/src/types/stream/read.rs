@@ -6,7 +6,7 @@ use super::log;
 use super::log::Progress;
 use super::*;
 use crate::common::deadline;
-use keyspace::types::stream::{Group as ConsumerGroup, Pending};
+use keyspace::types::stream::{Group as ConsumerGroup, PendingEntry};
 use protocol::{ArgVec, Resp};
 use session::BlockedOn;
 
@@ -327,7 +327,7 @@ fn claim_and_deliver(
     let Some(stream) = keys.stream_mut(key)? else { return Ok(false) };
     let start = reply.out.len();
     let latest_ms = now_ms - query.min_idle_ms.unwrap_or(0);
-    let visit = |entry: &StreamEntry<'_>, before: &Pending| {
+    let visit = |entry: &StreamEntry<'_>, before: &PendingEntry| {
         reply_with_history(
             reply,
             entry,

@@ -2,12 +2,12 @@
 
 use super::log;
 use super::*;
-use keyspace::types::stream::Release;
+use keyspace::types::stream::NackMode;
 use protocol::number::parse_i64;
 
 /// The arguments after the group.
 struct Request {
-    how: Release,
+    how: NackMode,
     force: bool,
     ids: Vec<StreamId>,
 }
@@ -16,7 +16,7 @@ impl Request {
     fn parse(args: &mut Args<'_>) -> Result<Request, ReplyError> {
         const NOT_POSITIVE: ReplyError = ReplyError::fixed("ERR numids must be a positive integer");
         const TOO_FEW: ReplyError = ReplyError::fixed("ERR number of IDs doesn't match numids");
-        let modes = [("SILENT", Release::Silent), ("FAIL", Release::Fail), ("FATAL", Release::Fatal)];
+        let modes = [("SILENT", NackMode::Silent), ("FAIL", NackMode::Fail), ("FATAL", NackMode::Fatal)];
         let mode = modes.into_iter().find(|(word, _)| args.flag(word));
         let (_, mut how) = mode.ok_or(ReplyError::fixed("ERR mode must be SILENT, FAIL, or FATAL"))?;
         let mut force = false;
@@ -31,7 +31,7 @@ impl Request {
                 force = true;
             } else if option(args, "RETRYCOUNT") {
                 let count = u64::try_from(args.i64()?);
-                how = Release::Set(
+                how = NackMode::Set(
                     count.map_err(|_| ReplyError::fixed("ERR Invalid RETRYCOUNT value, must be >= 0"))?,
                 );
             } else {

@@ -86,7 +86,7 @@ fn pfcount(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Ok(());
     };
     let (hll, _) = bytes(found.value())?;
-    let cardinality = match hll::kept_cardinality(&hll) {
+    let cardinality = match hll::cached_cardinality(&hll) {
         Some(kept) => kept,
         None => {
             let counted = hll::cardinality(&hll).map_err(|_| CORRUPT)?;
@@ -101,7 +101,7 @@ fn pfcount(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 /// Stores the cardinality in the value. This makes PFCOUNT a write, which is logged, so that replicas store
 /// it too.
 fn store_cardinality(cx: &mut Cx<'_>, key: &[u8], cardinality: u64) -> HandlerResult {
-    let store = |hll: &mut Vec<u8>| hll::keep_cardinality(hll, cardinality);
+    let store = |hll: &mut Vec<u8>| hll::cache_cardinality(hll, cardinality);
     if cx.keys.edit_string(key, |entry| change(entry, store)).transpose()?.is_some() {
         cx.keys.count_changes(1);
     }

@@ -11,7 +11,7 @@ use crate::common::portable::with_decimal_numbers;
 use crate::common::prelude::*;
 use crate::common::score as reply_score;
 use keyspace::types::number::parse_double;
-use keyspace::types::zset::{AddOptions, Added, ZSetValue};
+use keyspace::types::zset::{AddOptions, AddOutcome, ZSetValue};
 
 /// The options of ZADD.
 #[derive(Default)]
@@ -107,13 +107,13 @@ pub(crate) fn add(
     zset.expect(elements.len(), limits);
     let mut added = 0;
     let mut updated = 0;
-    let mut last = Added::Skipped;
+    let mut last = AddOutcome::Skipped;
     let mut outcome = Ok(());
     for (score, member) in elements {
         match zset.add(member, score, options, limits) {
             Ok(done) => {
-                added += usize::from(matches!(done, Added::New(_)));
-                updated += usize::from(matches!(done, Added::Updated(_)));
+                added += usize::from(matches!(done, AddOutcome::New(_)));
+                updated += usize::from(matches!(done, AddOutcome::Updated(_)));
                 last = done;
             }
             Err(_) => {
@@ -127,8 +127,8 @@ pub(crate) fn add(
     cx.keys.changed_by(added + updated, key, Classes::ZSET, event);
     outcome?;
     match (options.incr, last) {
-        (true, Added::Skipped) => cx.reply.null(),
-        (true, Added::New(score) | Added::Updated(score) | Added::Unchanged(score)) => {
+        (true, AddOutcome::Skipped) => cx.reply.null(),
+        (true, AddOutcome::New(score) | AddOutcome::Updated(score) | AddOutcome::Unchanged(score)) => {
             reply_score(&mut cx.reply, score);
         }
         (false, _) => {

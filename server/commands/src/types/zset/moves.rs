@@ -7,13 +7,13 @@ use crate::common::{count_to_pop, counted_members, deadline_ms, score};
 use crate::exec::wait::{must_queue, wait};
 use crate::types::string::options::existence;
 use keyspace::types::number::append_double;
-use keyspace::types::zset::{ScoreRange, Scored, ZSetValue};
+use keyspace::types::zset::{ScoreRange, ScoredMember, ZSetValue};
 use protocol::ArgVec;
 use session::BlockedOn;
 
 type SelectedMembers = Vec<(Vec<u8>, f64)>;
 
-fn first<'z>(count: usize, members: impl Iterator<Item = Scored<'z>>) -> SelectedMembers {
+fn first<'z>(count: usize, members: impl Iterator<Item = ScoredMember<'z>>) -> SelectedMembers {
     members.take(count).map(|(member, score)| (member.to_vec(), score)).collect()
 }
 
