@@ -79,13 +79,13 @@ pub fn lfu_with(counter: u8, now_ms: i64) -> u32 {
 
 /// Returns the LFU counter, decayed for the time since the last access.
 #[inline]
-pub fn lfu_counter(access: u32, now_ms: i64, knobs: LfuConfig) -> u8 {
+pub fn lfu_counter(access: u32, now_ms: i64, config: LfuConfig) -> u8 {
     let (counter, elapsed) = if access & IS_LFU != 0 {
         (access as u8, lfu_idle_minutes(access, now_ms))
     } else {
         (LFU_INITIAL, (lru_idle_ms(access, now_ms) / 60_000) as u32)
     };
-    let fallen = elapsed.checked_div(knobs.decay_time_min).unwrap_or(0);
+    let fallen = elapsed.checked_div(config.decay_time_min).unwrap_or(0);
     (counter as u32).saturating_sub(fallen) as u8
 }
 
@@ -95,18 +95,18 @@ pub fn lfu_counter(access: u32, now_ms: i64, knobs: LfuConfig) -> u8 {
 /// counter has decayed to the initial value: such a key has been used more often than a new key, so it should not be
 /// evicted sooner.
 #[inline]
-pub(crate) fn lfu_score(access: u32, now_ms: i64, knobs: LfuConfig) -> u64 {
-    let counter = lfu_counter(access, now_ms, knobs);
+pub(crate) fn lfu_score(access: u32, now_ms: i64, config: LfuConfig) -> u64 {
+    let counter = lfu_counter(access, now_ms, config);
     let idle_minutes = if counter > LFU_INITIAL { lfu_idle_minutes(access, now_ms) } else { 0 };
     u64::from(u8::MAX - counter) << 32 | u64::from(idle_minutes)
 }
 
 /// Returns the access bits after one more access, for an LFU policy.
 #[inline]
-pub fn lfu_touch(access: u32, now_ms: i64, knobs: LfuConfig, rng: &mut fastrand::Rng) -> u32 {
-    let counter = lfu_counter(access, now_ms, knobs);
+pub fn lfu_touch(access: u32, now_ms: i64, config: LfuConfig, rng: &mut fastrand::Rng) -> u32 {
+    let counter = lfu_counter(access, now_ms, config);
     let above = counter.saturating_sub(LFU_INITIAL) as f64;
-    let is_raised = counter < u8::MAX && rng.f64() < 1.0 / (above * knobs.log_factor as f64 + 1.0);
+    let is_raised = counter < u8::MAX && rng.f64() < 1.0 / (above * config.log_factor as f64 + 1.0);
     lfu_with(counter + is_raised as u8, now_ms)
 }
 
@@ -151,27 +151,27 @@ mod tests {
 
     #[test]
     fn each_form_can_be_read_as_the_other() {
-        let knobs = LfuConfig::default();
+        let config = LfuConfig::default();
         // The access is 20 seconds after the beginning of a minute.
         for (later_s, counter, idle_s) in [(0, 5, 0), (45, 5, 5), (130, 3, 90), (86_400, 0, 86_360)] {
             let now_ms = NOW_MS + later_s * 1_000;
-            assert_eq!(lfu_counter(lru(NOW_MS), now_ms, knobs), counter);
+            assert_eq!(lfu_counter(lru(NOW_MS), now_ms, config), counter);
             assert_eq!(lru_idle_ms(lfu_with(200, NOW_MS), now_ms), idle_s * 1_000);
         }
-        let touched = lfu_touch(lru(NOW_MS), NOW_MS, knobs, &mut fastrand::Rng::with_seed(1));
+        let touched = lfu_touch(lru(NOW_MS), NOW_MS, config, &mut fastrand::Rng::with_seed(1));
         assert_eq!(touched, lfu_with(LFU_INITIAL + 1, NOW_MS));
     }
 
     #[test]
     fn counters_decrease_every_minute() {
-        let knobs = LfuConfig::default();
+        let config = LfuConfig::default();
         let access = lfu_with(20, NOW_MS);
         for (minutes, counter) in [(0, 20), (1, 19), (19, 1), (20, 0), (500, 0)] {
-            assert_eq!(lfu_counter(access, NOW_MS + minutes * MINUTE_MS, knobs), counter);
+            assert_eq!(lfu_counter(access, NOW_MS + minutes * MINUTE_MS, config), counter);
         }
-        let slow = LfuConfig { decay_time_min: 10, ..knobs };
+        let slow = LfuConfig { decay_time_min: 10, ..config };
         assert_eq!(lfu_counter(access, NOW_MS + 25 * MINUTE_MS, slow), 18);
-        let never = LfuConfig { decay_time_min: 0, ..knobs };
+        let never = LfuConfig { decay_time_min: 0, ..config };
         assert_eq!(lfu_counter(access, NOW_MS + 500 * MINUTE_MS, never), 20);
     }
 
@@ -182,10 +182,10 @@ mod tests {
         let table = [(0, 100, 104), (1, 1_000, 49), (10, 1_000, 18), (10, 100_000, 142), (100, 100_000, 49)];
         let mut rng = fastrand::Rng::with_seed(9);
         for (log_factor, hits, expected) in table {
-            let knobs = LfuConfig { log_factor, decay_time_min: 1 };
+            let config = LfuConfig { log_factor, decay_time_min: 1 };
             let access =
-                (0..hits).fold(lfu_new(NOW_MS), |access, _| lfu_touch(access, NOW_MS, knobs, &mut rng));
-            let counter = lfu_counter(access, NOW_MS, knobs) as i32;
+                (0..hits).fold(lfu_new(NOW_MS), |access, _| lfu_touch(access, NOW_MS, config, &mut rng));
+            let counter = lfu_counter(access, NOW_MS, config) as i32;
             assert!((counter - expected).abs() <= 3 + expected / 6, "{log_factor} {hits}: {counter}");
         }
         assert_eq!(lfu_touch(lfu_with(255, NOW_MS), NOW_MS, LfuConfig::default(), &mut rng) as u8, 255);

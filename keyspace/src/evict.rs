@@ -173,7 +173,7 @@ pub enum NoVictim {
 /// Selects keys to evict, and remembers other good candidates.
 #[derive(Default)]
 pub struct Evictor {
-    knobs: EvictionConfig,
+    config: EvictionConfig,
     /// At most [`POOL`] candidates, with the best one at the end. A key can be there twice.
     pool: Vec<Candidate>,
     sources: BTreeMap<usize, DbSampler>,
@@ -234,18 +234,18 @@ impl Evictor {
     pub fn pick<'k>(
         &mut self,
         keyspace: &'k Keyspace,
-        knobs: EvictionConfig,
+        config: EvictionConfig,
         now_ms: i64,
         rng: &mut fastrand::Rng,
         gives_up: &dyn Fn() -> bool,
     ) -> Result<Victim<'k>, NoVictim> {
-        if self.knobs != knobs {
-            *self = Evictor { knobs, ..Evictor::default() };
+        if self.config != config {
+            *self = Evictor { config, ..Evictor::default() };
         }
         if self.now_ms != now_ms {
             self.set_time(now_ms);
         }
-        let policy = knobs.policy;
+        let policy = config.policy;
         // The loop repeats if all candidates were used or removed, or if a sample has met only empty buckets.
         loop {
             let exhausted = self.exhausted.take().and_then(|db| keyspace.db(db));
@@ -272,7 +272,7 @@ impl Evictor {
 
     /// Ends the round, and rescores the pooled candidates for the new time.
     fn set_time(&mut self, now_ms: i64) {
-        let EvictionConfig { policy, lfu, .. } = self.knobs;
+        let EvictionConfig { policy, lfu, .. } = self.config;
         (self.now_ms, self.last_victims, self.victims, self.victims_left) = (now_ms, self.victims, 0, 0);
         for candidate in &mut self.pool {
             candidate.score = policy.score(candidate.stamp, now_ms, lfu);
@@ -295,15 +295,15 @@ impl Evictor {
         rng: &mut fastrand::Rng,
         gives_up: &dyn Fn() -> bool,
     ) -> Result<(), NoVictim> {
-        let populations = populations(keyspace, self.knobs.policy, rng);
+        let populations = populations(keyspace, self.config.policy, rng);
         let keys: usize = populations.iter().map(|population| population.keys).sum();
         if keys == 0 {
             return Err(NoVictim::NoneAllowed);
         }
-        if self.knobs.policy.is_random() {
+        if self.config.policy.is_random() {
             self.pool.clear();
         }
-        let keys_per_victim = self.knobs.keys_per_victim();
+        let keys_per_victim = self.config.keys_per_victim();
         let expected = self.victims.max(self.last_victims);
         let victims = expected.min(ROUND_KEYS / keys_per_victim).min(keys / ROUND_FRACTION).max(1);
         let victims_of_each = (victims * FULL_SAMPLES / populations.len()).clamp(1, victims);
@@ -319,7 +319,7 @@ impl Evictor {
         rng: &mut fastrand::Rng,
         gives_up: &dyn Fn() -> bool,
     ) -> Result<usize, NoVictim> {
-        let EvictionConfig { policy, lfu, .. } = self.knobs;
+        let EvictionConfig { policy, lfu, .. } = self.config;
         let now_ms = self.now_ms;
         let read_keys =
             self.sample_keys.max(SPREAD_KEYS * FULL_SAMPLES / populations.len().max(FULL_SAMPLES));
@@ -348,7 +348,7 @@ impl Evictor {
             while policy.is_lfu() && found.len() - start > self.sample_keys {
                 found.swap_remove(rng.usize(start..found.len()));
             }
-            source.victims_left = (found.len() - start).div_ceil(self.knobs.keys_per_victim());
+            source.victims_left = (found.len() - start).div_ceil(self.config.keys_per_victim());
             victims += source.victims_left;
         }
         keep_best(&mut found);

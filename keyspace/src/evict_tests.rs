@@ -35,10 +35,10 @@ fn number(victim: &Victim<'_>) -> i64 {
 /// Returns the numbers of the keys in the order of their eviction.
 fn order(policy: Policy, samples: usize) -> Vec<i64> {
     let keyspace = filled(policy);
-    let knobs = EvictionConfig { policy, samples, ..EvictionConfig::default() };
+    let config = EvictionConfig { policy, samples, ..EvictionConfig::default() };
     let (mut evictor, mut rng) = (Evictor::default(), fastrand::Rng::with_seed(1));
     let mut order = Vec::new();
-    while let Ok(mut victim) = evictor.pick(&keyspace, knobs, NOW_MS, &mut rng, &|| false) {
+    while let Ok(mut victim) = evictor.pick(&keyspace, config, NOW_MS, &mut rng, &|| false) {
         assert!(victim.slot.remove(&victim.key).is_some());
         order.push(number(&victim));
     }
@@ -106,11 +106,11 @@ fn lfu_leaves_room_for_new_keys_in_a_cache_of_any_size() {
             guard.upsert(&key, NewValue::Int(n), None).0.set_access(lfu_with(counter, NOW_MS));
         };
         (0..keys).for_each(write);
-        let knobs = EvictionConfig { policy: Policy::AllkeysLfu, ..EvictionConfig::default() };
+        let config = EvictionConfig { policy: Policy::AllkeysLfu, ..EvictionConfig::default() };
         let (mut evictor, mut rng, mut new_keys) = (Evictor::default(), fastrand::Rng::with_seed(1), 0);
         for n in keys..4 * keys {
             write(n);
-            let mut victim = evictor.pick(&keyspace, knobs, NOW_MS, &mut rng, &|| false).unwrap();
+            let mut victim = evictor.pick(&keyspace, config, NOW_MS, &mut rng, &|| false).unwrap();
             victim.slot.remove(&victim.key);
             new_keys += i64::from(number(&victim) < keys);
         }
@@ -129,16 +129,16 @@ fn allkeys_random_ignores_the_idle_time() {
 #[test]
 fn deleted_candidates_are_skipped() {
     let keyspace = filled(Policy::AllkeysLru);
-    let knobs = EvictionConfig { policy: Policy::AllkeysLru, ..EvictionConfig::default() };
+    let config = EvictionConfig { policy: Policy::AllkeysLru, ..EvictionConfig::default() };
     let (mut evictor, mut rng) = (Evictor::default(), fastrand::Rng::with_seed(2));
-    evictor.pick(&keyspace, knobs, NOW_MS, &mut rng, &|| false).unwrap();
+    evictor.pick(&keyspace, config, NOW_MS, &mut rng, &|| false).unwrap();
     keyspace.dbs().iter().for_each(|db| drop(db.take_all()));
     assert_eq!(
-        evictor.pick(&keyspace, knobs, NOW_MS, &mut rng, &|| false).err(),
+        evictor.pick(&keyspace, config, NOW_MS, &mut rng, &|| false).err(),
         Some(NoVictim::NoneAllowed)
     );
     keyspace.db(0).unwrap().lock_write(Slot::of(b"only:1")).upsert(b"only:1", NewValue::Int(1), None);
-    assert_eq!(&*evictor.pick(&keyspace, knobs, NOW_MS, &mut rng, &|| false).unwrap().key, b"only:1");
+    assert_eq!(&*evictor.pick(&keyspace, config, NOW_MS, &mut rng, &|| false).unwrap().key, b"only:1");
 }
 
 #[test]
@@ -150,9 +150,9 @@ fn each_policy_waits_for_the_only_slot_and_finds_its_only_expiring_key() {
     }
     for policy in Policy::ALL.into_iter().filter(|policy| *policy != Policy::NoEviction) {
         let (mut evictor, mut rng) = (Evictor::default(), fastrand::Rng::with_seed(2));
-        let (knobs, held) = (EvictionConfig { policy, ..EvictionConfig::default() }, std::cell::Cell::new(Some(lock())));
-        assert_eq!(evictor.pick(&keyspace, knobs, NOW_MS, &mut rng, &|| true).err(), Some(NoVictim::GaveUp));
-        let victim = evictor.pick(&keyspace, knobs, NOW_MS, &mut rng, &|| held.take().is_none()).unwrap();
+        let (config, held) = (EvictionConfig { policy, ..EvictionConfig::default() }, std::cell::Cell::new(Some(lock())));
+        assert_eq!(evictor.pick(&keyspace, config, NOW_MS, &mut rng, &|| true).err(), Some(NoVictim::GaveUp));
+        let victim = evictor.pick(&keyspace, config, NOW_MS, &mut rng, &|| held.take().is_none()).unwrap();
         assert!(!policy.is_volatile() || number(&victim) == 21);
     }
 }
@@ -160,13 +160,13 @@ fn each_policy_waits_for_the_only_slot_and_finds_its_only_expiring_key() {
 #[test]
 fn a_candidate_that_was_used_meanwhile_stays() {
     let keyspace = filled(Policy::AllkeysLru);
-    let knobs = EvictionConfig { policy: Policy::AllkeysLru, samples: 64, ..EvictionConfig::default() };
+    let config = EvictionConfig { policy: Policy::AllkeysLru, samples: 64, ..EvictionConfig::default() };
     let (mut evictor, mut rng) = (Evictor::default(), fastrand::Rng::with_seed(2));
-    evictor.pick(&keyspace, knobs, NOW_MS, &mut rng, &|| false).unwrap();
+    evictor.pick(&keyspace, config, NOW_MS, &mut rng, &|| false).unwrap();
     for (db, key) in keyspace.dbs().iter().flat_map(|db| (KEYS / 2..KEYS).map(move |n| (db, key(n)))) {
         db.lock(Slot::of(&key)).get_and_touch(&key, |_| lru(NOW_MS));
     }
-    assert!(number(&evictor.pick(&keyspace, knobs, NOW_MS, &mut rng, &|| false).unwrap()) < KEYS / 2);
+    assert!(number(&evictor.pick(&keyspace, config, NOW_MS, &mut rng, &|| false).unwrap()) < KEYS / 2);
 }
 
 #[test]
@@ -177,9 +177,9 @@ fn the_oldest_key_is_found_if_it_is_alone_in_its_database() {
         let mut guard = keyspace.dbs()[db].lock_write(Slot::of(&key(n)));
         guard.upsert(&key(n), NewValue::Int(n), None).0.set_access(lru(used_ms));
     }
-    let (knobs, rng) =
+    let (config, rng) =
         (EvictionConfig { policy: Policy::AllkeysLru, ..EvictionConfig::default() }, &mut fastrand::Rng::with_seed(1));
-    assert_eq!(number(&Evictor::default().pick(&keyspace, knobs, NOW_MS, rng, &|| false).unwrap()), 0);
+    assert_eq!(number(&Evictor::default().pick(&keyspace, config, NOW_MS, rng, &|| false).unwrap()), 0);
 }
 
 /// Fills databases with keys, by their number. Returns how many of the first `victims` are not idle.
@@ -190,10 +190,10 @@ fn used_victims(keys: i64, victims: usize, describe: impl Fn(i64) -> (usize, Str
         let mut guard = keyspace.dbs()[db].lock_write(Slot::of(&key));
         guard.upsert(&key, NewValue::Int(n), None).0.set_access(lru(NOW_MS - 9_000 * i64::from(is_idle)));
     }
-    let knobs = EvictionConfig { policy: Policy::AllkeysLru, ..EvictionConfig::default() };
+    let config = EvictionConfig { policy: Policy::AllkeysLru, ..EvictionConfig::default() };
     let (mut evictor, mut rng) = (Evictor::default(), fastrand::Rng::with_seed(1));
     let is_used = |_: &usize| {
-        let mut victim = evictor.pick(&keyspace, knobs, NOW_MS, &mut rng, &|| false).unwrap();
+        let mut victim = evictor.pick(&keyspace, config, NOW_MS, &mut rng, &|| false).unwrap();
         victim.slot.remove(&victim.key);
         !describe(number(&victim)).2
     };
@@ -230,10 +230,10 @@ fn among_few_keys_a_better_victim_is_found_at_once() {
         keyspace.dbs()[db].lock_write(Slot::of(&key(n))).upsert(&key(n), NewValue::Int(n), Some(at_ms));
     };
     (0..250).for_each(|n| write(0, n, NOW_MS + 9_000));
-    let knobs = EvictionConfig { policy: Policy::VolatileTtl, ..EvictionConfig::default() };
+    let config = EvictionConfig { policy: Policy::VolatileTtl, ..EvictionConfig::default() };
     let (mut evictor, mut rng) = (Evictor::default(), fastrand::Rng::with_seed(1));
     let mut db_of_victim =
-        || evictor.pick(&keyspace, knobs, NOW_MS, &mut rng, &|| false).unwrap().slot.db_index();
+        || evictor.pick(&keyspace, config, NOW_MS, &mut rng, &|| false).unwrap().slot.db_index();
     assert_eq!(db_of_victim(), 0);
     write(1, 0, NOW_MS);
     assert_eq!(db_of_victim(), 1);

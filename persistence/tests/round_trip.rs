@@ -281,8 +281,8 @@ fn access_data_is_saved() {
     let idle = EncodeOptions { access: Access::Idle { now_ms }, ..EncodeOptions::default() };
     Encoder::new(idle).entry(&mut encoded, &entry);
     entry.set_access(keyspace::access::lfu_with(77, now_ms));
-    let knobs = LfuConfig::default();
-    let freq = EncodeOptions { access: Access::Freq { now_ms, knobs }, ..EncodeOptions::default() };
+    let config = LfuConfig::default();
+    let freq = EncodeOptions { access: Access::Freq { now_ms, config }, ..EncodeOptions::default() };
     Encoder::new(freq).entry(&mut encoded, &entry);
     // These keys were read after the snapshot had begun.
     entry.set_access(keyspace::access::lru(now_ms + 90_000));

@@ -101,8 +101,8 @@ impl Cache for Balas<'_> {
 
     fn evict(&mut self, now_ms: i64, rng: &mut fastrand::Rng) -> usize {
         let lfu = LfuConfig { decay_time_min: 0, ..LfuConfig::default() };
-        let knobs = EvictionConfig { policy: self.scenario.policy, lfu, ..EvictionConfig::default() };
-        let mut victim = self.evictor.pick(&self.keyspace, knobs, now_ms, rng, &|| false).unwrap();
+        let config = EvictionConfig { policy: self.scenario.policy, lfu, ..EvictionConfig::default() };
+        let mut victim = self.evictor.pick(&self.keyspace, config, now_ms, rng, &|| false).unwrap();
         victim.slot.remove(&victim.key).unwrap();
         str::from_utf8(&victim.key).unwrap().rsplit(':').next().unwrap().parse().unwrap()
     }

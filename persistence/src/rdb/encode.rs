@@ -35,7 +35,7 @@ pub enum Access {
     /// The frequency counter, for LFU policies.
     Freq {
         now_ms: i64,
-        knobs: LfuConfig,
+        config: LfuConfig,
     },
 }
 
@@ -124,8 +124,8 @@ impl Encoder {
                 out.push(opcode::IDLE);
                 put_len(out, lru_idle_ms(access, now_ms) / 1000);
             }
-            Access::Freq { now_ms, knobs } => {
-                out.extend_from_slice(&[opcode::FREQ, lfu_counter(access, now_ms, knobs)]);
+            Access::Freq { now_ms, config } => {
+                out.extend_from_slice(&[opcode::FREQ, lfu_counter(access, now_ms, config)]);
             }
         }
     }

@@ -16,7 +16,7 @@ pub(crate) mod prelude {
     pub(crate) use crate::exec::handlers::{CommandSpec, HandlerResult};
     pub(crate) use command_table::Tip;
     pub(crate) use command_table::{DatabaseSpec, KeySpec};
-    pub(crate) use config::{Classes, Identity};
+    pub(crate) use config::{EventClasses, Identity};
     pub(crate) use keyspace::{Entry, NewValue, Object, Type, ValueRef};
     pub(crate) use protocol::{Args, ErrorKind, ReplyError};
     pub(crate) use session::SessionFlags;
@@ -376,7 +376,7 @@ pub(crate) fn delete(cx: &mut Cx<'_>, key: &[u8]) -> bool {
     match cx.keys.remove(key) {
         Some(entry) => {
             store::lazyfree::drop_entry(entry);
-            cx.keys.changed(key, Classes::GENERIC, "del");
+            cx.keys.changed(key, EventClasses::GENERIC, "del");
             true
         }
         None => false,

@@ -13,7 +13,7 @@ const FIRST: u32 = 0x10_FF00;
 
 /// Returns the byte that `c` escapes. ASCII is never escaped, so even crafted text cannot hide a line break or
 /// separator.
-fn stands_for_byte(c: char) -> Option<u8> {
+fn escaped_byte(c: char) -> Option<u8> {
     u8::try_from(u32::from(c).wrapping_sub(FIRST)).ok().filter(|byte| !byte.is_ascii())
 }
 
@@ -26,7 +26,7 @@ pub fn text_of(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         for c in chunk.valid().chars() {
-            match stands_for_byte(c) {
+            match escaped_byte(c) {
                 None => text.push(c),
                 Some(_) => push_bytes(&mut text, c.encode_utf8(&mut [0; 4]).as_bytes()),
             }
@@ -38,12 +38,12 @@ pub fn text_of(bytes: &[u8]) -> String {
 
 /// Returns the original bytes. This is the inverse of [`text_of`].
 pub fn bytes_of(text: &str) -> Cow<'_, [u8]> {
-    if !text.chars().any(|c| stands_for_byte(c).is_some()) {
+    if !text.chars().any(|c| escaped_byte(c).is_some()) {
         return text.as_bytes().into();
     }
     let mut bytes = Vec::with_capacity(text.len());
     for c in text.chars() {
-        match stands_for_byte(c) {
+        match escaped_byte(c) {
             Some(byte) => bytes.push(byte),
             None => bytes.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes()),
         }
@@ -67,7 +67,7 @@ pub fn quoted(text: &str, always: bool) -> String {
         match c {
             '"' | '\\' | '\n' | '\r' | '\t' => out.extend(c.escape_default()),
             c if c.is_ascii_control() => out.push_str(&format!("\\x{:02x}", u32::from(c))),
-            c => match stands_for_byte(c) {
+            c => match escaped_byte(c) {
                 Some(byte) => out.push_str(&format!("\\x{byte:02x}")),
                 None => out.push(c),
             },

@@ -11,7 +11,7 @@ use std::sync::{LazyLock, OnceLock};
 
 /// The control groups of a process.
 pub struct Container {
-    version: &'static Version,
+    version: &'static CgroupVersion,
     /// The directories of the process's cgroup and its ancestors, innermost first.
     groups: Vec<PathBuf>,
     machine_bytes: u64,
@@ -28,7 +28,7 @@ pub struct Group {
 }
 
 /// The file and field names for one cgroup version.
-struct Version {
+struct CgroupVersion {
     /// Beyond one of these limits, the kernel kills or slows down the processes.
     limit_files: &'static [&'static str],
     usage_file: &'static str,
@@ -40,7 +40,7 @@ struct Version {
     kernel_file: Option<&'static str>,
 }
 
-const V1: Version = Version {
+const V1: CgroupVersion = CgroupVersion {
     limit_files: &["memory.limit_in_bytes"],
     usage_file: "memory.usage_in_bytes",
     inherited_limit: Some("hierarchical_memory_limit"),
@@ -48,7 +48,7 @@ const V1: Version = Version {
     kernel_file: Some("memory.kmem.usage_in_bytes"),
 };
 
-const V2: Version = Version {
+const V2: CgroupVersion = CgroupVersion {
     limit_files: &["memory.max", "memory.high"],
     usage_file: "memory.current",
     inherited_limit: None,
@@ -97,12 +97,12 @@ impl Container {
             }
             let stat = read_file(folder, "memory.stat")?;
             let limit_bytes =
-                inherited.and_then(|name| figure(&stat, name)).unwrap_or(u64::MAX).min(own_limit);
+                inherited.and_then(|name| stat_field(&stat, name)).unwrap_or(u64::MAX).min(own_limit);
             if limit_bytes <= self.machine_bytes {
                 let number = |name| Some(read_file(folder, name)?.trim().parse::<u64>().unwrap_or(0));
                 let usage = number(self.version.usage_file)?
                     .saturating_sub(self.version.kernel_file.map_or(Some(0), number)?);
-                let caches = self.version.reclaimable.iter().filter_map(|name| figure(&stat, name));
+                let caches = self.version.reclaimable.iter().filter_map(|name| stat_field(&stat, name));
                 limited.push(Group { limit_bytes, occupied_bytes: caches.fold(usage, u64::saturating_sub) });
             }
         }
@@ -138,7 +138,7 @@ fn read_file(folder: &Path, name: &str) -> Option<String> {
     }
 }
 
-fn figure(stat: &str, name: &str) -> Option<u64> {
+fn stat_field(stat: &str, name: &str) -> Option<u64> {
     stat.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
 }
 

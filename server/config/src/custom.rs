@@ -7,7 +7,7 @@ use keyspace::types::bloom::ERROR_RATE_MAX;
 use keyspace::types::number::parse_double;
 use protocol::number::parse_i64;
 
-type Parsed = Result<String, String>;
+type ParseResult = Result<String, String>;
 
 /// Splits words, which are separate in files and a single argument in CONFIG SET.
 fn split(words: &[String]) -> Vec<&str> {
@@ -21,7 +21,7 @@ fn is_blank(words: &[String]) -> bool {
 
 /// Pairs of seconds and changes. In a file, each line adds its pairs to those of earlier lines, and `""`
 /// removes all.
-pub(crate) fn save(words: &[String], _old: &str) -> Parsed {
+pub(crate) fn save(words: &[String], _old: &str) -> ParseResult {
     let is_blank = is_blank(words);
     let words = split(words);
     let number = |word: &str| parse_i64(word.as_bytes());
@@ -34,7 +34,7 @@ pub(crate) fn save(words: &[String], _old: &str) -> Parsed {
 }
 
 /// Groups of class, hard limit, soft limit and soft seconds. Classes that are not named keep their limits.
-pub(crate) fn client_output_buffer_limit(words: &[String], old: &str) -> Parsed {
+pub(crate) fn client_output_buffer_limit(words: &[String], old: &str) -> ParseResult {
     const CLASSES: [&str; 3] = ["normal", "slave", "pubsub"];
     if words == [String::new()] {
         return Ok(old.to_owned());
@@ -64,7 +64,7 @@ pub(crate) fn client_output_buffer_limit(words: &[String], old: &str) -> Parsed 
 }
 
 /// Host names in one argument.
-pub(crate) fn peer_names(words: &[String], _old: &str) -> Parsed {
+pub(crate) fn peer_names(words: &[String], _old: &str) -> ParseResult {
     if is_blank(words) || split(words).iter().any(|name| name.parse::<std::net::IpAddr>().is_ok()) {
         return Err("argument must be a list of DNS names".into());
     }
@@ -72,7 +72,7 @@ pub(crate) fn peer_names(words: &[String], _old: &str) -> Parsed {
 }
 
 /// Accepts a numeric level, as in Redis, or a keyword, as in Valkey.
-pub(crate) fn repl_compression(words: &[String], _old: &str) -> Parsed {
+pub(crate) fn repl_compression(words: &[String], _old: &str) -> ParseResult {
     let word = words.concat().to_ascii_lowercase();
     match ["no", "yes", "lz4", "zstd"].contains(&&*word) || matches!(parse_i64(word.as_bytes()), Some(0..=22))
     {
@@ -82,7 +82,7 @@ pub(crate) fn repl_compression(words: &[String], _old: &str) -> Parsed {
 }
 
 /// The error rate of a Bloom filter.
-pub(crate) fn error_rate(words: &[String], _old: &str) -> Parsed {
+pub(crate) fn error_rate(words: &[String], _old: &str) -> ParseResult {
     let text = words.concat();
     match parse_double(text.as_bytes()) {
         None => Err("Invalid value for `bf-error-rate`".into()),
@@ -94,7 +94,7 @@ pub(crate) fn error_rate(words: &[String], _old: &str) -> Parsed {
     }
 }
 
-pub(crate) fn oom_score_adj_values(words: &[String], _old: &str) -> Parsed {
+pub(crate) fn oom_score_adj_values(words: &[String], _old: &str) -> ParseResult {
     let words = split(words);
     if words.len() != 3 {
         return Err("wrong number of arguments".into());
@@ -105,15 +105,15 @@ pub(crate) fn oom_score_adj_values(words: &[String], _old: &str) -> Parsed {
     Ok(words.join(" "))
 }
 
-/// Event classes. See [`Classes`](super::Classes).
-pub(crate) fn notify_keyspace_events(words: &[String], _old: &str) -> Parsed {
+/// Event classes. See [`EventClasses`](super::EventClasses).
+pub(crate) fn notify_keyspace_events(words: &[String], _old: &str) -> ParseResult {
     let text = words.concat();
-    crate::Classes::parse(&text)
+    crate::EventClasses::parse(&text)
         .map(|classes| classes.to_string())
         .ok_or_else(|| "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.".to_owned())
 }
 
-pub(crate) fn bind(words: &[String], _old: &str) -> Parsed {
+pub(crate) fn bind(words: &[String], _old: &str) -> ParseResult {
     let words = split(words);
     if words.len() > 16 {
         return Err("Too many bind addresses specified.".into());
@@ -122,7 +122,7 @@ pub(crate) fn bind(words: &[String], _old: &str) -> Parsed {
 }
 
 /// `host port`, `no one`, or nothing.
-pub(crate) fn replicaof(words: &[String], _old: &str) -> Parsed {
+pub(crate) fn replicaof(words: &[String], _old: &str) -> ParseResult {
     let words = split(words);
     match words[..] {
         [] => Ok(String::new()),
@@ -135,7 +135,7 @@ pub(crate) fn replicaof(words: &[String], _old: &str) -> Parsed {
     }
 }
 
-pub(crate) fn dir(words: &[String], _old: &str) -> Parsed {
+pub(crate) fn dir(words: &[String], _old: &str) -> ParseResult {
     let [dir] = words else { return Err("wrong number of arguments".into()) };
     let path = path_of(dir).canonicalize().map_err(|error| strerror(&error))?;
     if !path.is_dir() {
@@ -145,7 +145,7 @@ pub(crate) fn dir(words: &[String], _old: &str) -> Parsed {
 }
 
 /// Parses a file name without a directory. `what` and `kind` are used in error messages.
-fn file_name(words: &[String], what: &str, kind: &str, may_be_empty: bool) -> Parsed {
+fn file_name(words: &[String], what: &str, kind: &str, may_be_empty: bool) -> ParseResult {
     let [name] = words else { return Err("wrong number of arguments".into()) };
     if name.is_empty() && !may_be_empty {
         return Err(format!("{what} can't be empty"));
@@ -156,19 +156,19 @@ fn file_name(words: &[String], what: &str, kind: &str, may_be_empty: bool) -> Pa
     Ok(name.clone())
 }
 
-pub(crate) fn dbfilename(words: &[String], _old: &str) -> Parsed {
+pub(crate) fn dbfilename(words: &[String], _old: &str) -> ParseResult {
     file_name(words, "dbfilename", "filename", true)
 }
 
-pub(crate) fn appendfilename(words: &[String], _old: &str) -> Parsed {
+pub(crate) fn appendfilename(words: &[String], _old: &str) -> ParseResult {
     file_name(words, "appendfilename", "filename", false)
 }
 
-pub(crate) fn appenddirname(words: &[String], _old: &str) -> Parsed {
+pub(crate) fn appenddirname(words: &[String], _old: &str) -> ParseResult {
     file_name(words, "appenddirname", "dirname", false)
 }
 
-pub(crate) fn hostname(words: &[String], _old: &str) -> Parsed {
+pub(crate) fn hostname(words: &[String], _old: &str) -> ParseResult {
     const LEN_MAX: usize = 256;
     let [name] = words else { return Err("wrong number of arguments".into()) };
     if name.len() >= LEN_MAX {
@@ -181,7 +181,7 @@ pub(crate) fn hostname(words: &[String], _old: &str) -> Parsed {
 }
 
 /// Host names, each of which may begin with `*.`. They are stored in lower case.
-pub(crate) fn host_names(words: &[String], _old: &str) -> Parsed {
+pub(crate) fn host_names(words: &[String], _old: &str) -> ParseResult {
     let is_label = |label: &str| {
         !label.is_empty() && label.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b))
     };
@@ -194,21 +194,21 @@ pub(crate) fn host_names(words: &[String], _old: &str) -> Parsed {
     Ok(names.join(" ").to_ascii_lowercase())
 }
 
-pub(crate) fn ipv4(words: &[String], _old: &str) -> Parsed {
+pub(crate) fn ipv4(words: &[String], _old: &str) -> ParseResult {
     optional_ip::<std::net::Ipv4Addr>(words, "Invalid IPv4 address")
 }
 
-pub(crate) fn ipv6(words: &[String], _old: &str) -> Parsed {
+pub(crate) fn ipv6(words: &[String], _old: &str) -> ParseResult {
     optional_ip::<std::net::Ipv6Addr>(words, "Invalid IPv6 address")
 }
 
-fn optional_ip<Ip: std::str::FromStr>(words: &[String], error: &str) -> Parsed {
+fn optional_ip<Ip: std::str::FromStr>(words: &[String], error: &str) -> ParseResult {
     let [ip] = words else { return Err("wrong number of arguments".into()) };
     if ip.is_empty() || ip.parse::<Ip>().is_ok() { Ok(ip.clone()) } else { Err(error.into()) }
 }
 
 /// Printable characters, except those that separate fields in nodes.conf.
-pub(crate) fn nodename(words: &[String], _old: &str) -> Parsed {
+pub(crate) fn nodename(words: &[String], _old: &str) -> ParseResult {
     let [name] = words else { return Err("wrong number of arguments".into()) };
     const SEPARATORS: &[u8] = b"!#$%&()*+:;<>?@[]^{|}~, ";
     if !name.bytes().all(|b| !b.is_ascii_control() && !SEPARATORS.contains(&b)) {
@@ -217,7 +217,7 @@ pub(crate) fn nodename(words: &[String], _old: &str) -> Parsed {
     Ok(name.clone())
 }
 
-pub(crate) fn proc_title_template(words: &[String], _old: &str) -> Parsed {
+pub(crate) fn proc_title_template(words: &[String], _old: &str) -> ParseResult {
     const NAMES: [&str; 7] =
         ["title", "listen-addr", "server-mode", "port", "tls-port", "unixsocket", "config-file"];
     let [template] = words else { return Err("wrong number of arguments".into()) };
@@ -234,7 +234,7 @@ pub fn strerror(error: &std::io::Error) -> String {
     text.split(" (os error").next().unwrap_or(&text).to_owned()
 }
 
-pub(crate) fn shutdown_flags(words: &[String], _old: &str) -> Parsed {
+pub(crate) fn shutdown_flags(words: &[String], _old: &str) -> ParseResult {
     const CHOICES: [&str; 7] = ["default", "save", "nosave", "now", "force", "safe", "failover"];
     let words: Vec<String> = split(words).into_iter().map(str::to_ascii_lowercase).collect();
     if words.is_empty() || words.iter().any(|word| !CHOICES.contains(&word.as_str())) {
@@ -250,14 +250,14 @@ pub(crate) fn shutdown_flags(words: &[String], _old: &str) -> Parsed {
 }
 
 /// A number of bytes, or -1.
-pub(crate) fn memory_or_unlimited(words: &[String], _old: &str) -> Parsed {
+pub(crate) fn memory_or_unlimited(words: &[String], _old: &str) -> ParseResult {
     let [word] = words else { return Err("wrong number of arguments".into()) };
     let bytes = if word == "-1" { Some(-1) } else { memory(word).filter(|&bytes| bytes >= 0) };
     bytes.map(|bytes| bytes.to_string()).ok_or_else(|| "argument must be a memory value".to_owned())
 }
 
 /// Hosts with optional ports.
-pub(crate) fn seeds(words: &[String], _old: &str) -> Parsed {
+pub(crate) fn seeds(words: &[String], _old: &str) -> ParseResult {
     let words = split(words);
     if words.iter().any(|word| protocol::Seed::parse(word).is_none()) {
         return Err("each seed must be HOST, HOST:PORT or HOST:PORT@BUS-PORT".into());
@@ -265,7 +265,7 @@ pub(crate) fn seeds(words: &[String], _old: &str) -> Parsed {
     Ok(words.join(" "))
 }
 
-pub(crate) fn percentiles(words: &[String], _old: &str) -> Parsed {
+pub(crate) fn percentiles(words: &[String], _old: &str) -> ParseResult {
     const INVALID: &str = "Invalid latency-tracking-info-percentiles parameters";
     if is_blank(words) {
         return Err(INVALID.into());

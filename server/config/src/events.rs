@@ -5,7 +5,7 @@ use std::fmt;
 bitflags::bitflags! {
     /// Which events are published, and on which channels.
     #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-    pub struct Classes: u32 {
+    pub struct EventClasses: u32 {
         const KEYSPACE = 1 << 0;
         const KEYEVENT = 1 << 1;
         const GENERIC = 1 << 2;
@@ -39,42 +39,42 @@ bitflags::bitflags! {
 }
 
 /// Each class and its letter, in the order CONFIG GET shows them.
-const LETTERS: [(Classes, char); 21] = [
-    (Classes::GENERIC, 'g'),
-    (Classes::STRING, '$'),
-    (Classes::LIST, 'l'),
-    (Classes::SET, 's'),
-    (Classes::HASH, 'h'),
-    (Classes::ZSET, 'z'),
-    (Classes::EXPIRED, 'x'),
-    (Classes::EVICTED, 'e'),
-    (Classes::STREAM, 't'),
-    (Classes::MODULE, 'd'),
-    (Classes::ARRAY, 'a'),
-    (Classes::NEW, 'n'),
-    (Classes::OVERWRITTEN, 'o'),
-    (Classes::TYPE_CHANGED, 'c'),
-    (Classes::KEYSPACE, 'K'),
-    (Classes::KEYEVENT, 'E'),
-    (Classes::KEY_MISS, 'm'),
-    (Classes::SUBKEYSPACE, 'S'),
-    (Classes::SUBKEYEVENT, 'T'),
-    (Classes::SUBKEYSPACE_ITEM, 'I'),
-    (Classes::SUBKEYSPACE_EVENT, 'V'),
+const LETTERS: [(EventClasses, char); 21] = [
+    (EventClasses::GENERIC, 'g'),
+    (EventClasses::STRING, '$'),
+    (EventClasses::LIST, 'l'),
+    (EventClasses::SET, 's'),
+    (EventClasses::HASH, 'h'),
+    (EventClasses::ZSET, 'z'),
+    (EventClasses::EXPIRED, 'x'),
+    (EventClasses::EVICTED, 'e'),
+    (EventClasses::STREAM, 't'),
+    (EventClasses::MODULE, 'd'),
+    (EventClasses::ARRAY, 'a'),
+    (EventClasses::NEW, 'n'),
+    (EventClasses::OVERWRITTEN, 'o'),
+    (EventClasses::TYPE_CHANGED, 'c'),
+    (EventClasses::KEYSPACE, 'K'),
+    (EventClasses::KEYEVENT, 'E'),
+    (EventClasses::KEY_MISS, 'm'),
+    (EventClasses::SUBKEYSPACE, 'S'),
+    (EventClasses::SUBKEYEVENT, 'T'),
+    (EventClasses::SUBKEYSPACE_ITEM, 'I'),
+    (EventClasses::SUBKEYSPACE_EVENT, 'V'),
 ];
 
-impl Classes {
+impl EventClasses {
     /// Whether events of hashes are also published with their fields.
     #[inline]
     pub fn names_fields(self) -> bool {
-        self.intersects(Classes::FIELD_CHANNELS) && self.contains(Classes::HASH)
+        self.intersects(EventClasses::FIELD_CHANNELS) && self.contains(EventClasses::HASH)
     }
 
     /// Parses a string of class letters. Returns `None` if a letter is unknown.
-    pub fn parse(text: &str) -> Option<Classes> {
-        text.chars().try_fold(Classes::empty(), |classes, c| {
+    pub fn parse(text: &str) -> Option<EventClasses> {
+        text.chars().try_fold(EventClasses::empty(), |classes, c| {
             let class = match c {
-                'A' => Classes::ALL,
+                'A' => EventClasses::ALL,
                 _ => LETTERS.iter().find(|(_, letter)| *letter == c)?.0,
             };
             Some(classes | class)
@@ -82,12 +82,12 @@ impl Classes {
     }
 }
 
-impl fmt::Display for Classes {
+impl fmt::Display for EventClasses {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut rest = *self;
-        if rest.contains(Classes::ALL) {
+        if rest.contains(EventClasses::ALL) {
             f.write_str("A")?;
-            rest -= Classes::ALL | Classes::ARRAY;
+            rest -= EventClasses::ALL | EventClasses::ARRAY;
         }
         LETTERS
             .iter()
@@ -103,8 +103,8 @@ mod tests {
     #[test]
     fn letters_round_trip() {
         for (text, canonical) in [("KEA", "AKE"), ("xKg", "gxK"), ("", ""), ("Ezm", "zEm")] {
-            assert_eq!(Classes::parse(text).unwrap().to_string(), canonical);
+            assert_eq!(EventClasses::parse(text).unwrap().to_string(), canonical);
         }
-        assert_eq!(Classes::parse("KQ"), None);
+        assert_eq!(EventClasses::parse("KQ"), None);
     }
 }

@@ -1,7 +1,7 @@
 //! Converts the value of a parameter to the type of its field in `Settings`.
 
 use crate::bytes::path_of;
-use crate::events::Classes;
+use crate::events::EventClasses;
 use crate::value::Value;
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -112,9 +112,9 @@ impl Field for Option<(String, u16)> {
     }
 }
 
-impl Field for Classes {
-    fn of(value: &Value) -> Classes {
-        Classes::parse(value.text()).expect("checked when it was set")
+impl Field for EventClasses {
+    fn of(value: &Value) -> EventClasses {
+        EventClasses::parse(value.text()).expect("checked when it was set")
     }
 }
 

@@ -36,11 +36,11 @@ pub mod test_clock;
 pub use bytes::{bytes_of, path_of, quoted, text_of};
 pub use custom::strerror;
 pub use directive::{Directive, Effect, directives};
-pub use events::Classes;
+pub use events::EventClasses;
 pub use io_threads::IoThreads;
 pub use no_failover::NoFailover;
 pub use params::{PARAMS, Settings};
-pub use reaction::Reaction;
+pub use reaction::ApplyAction;
 pub use rewrite::{REWRITE_MARKER, replace_file, rewrite, rewritten, rewritten_file};
 pub use search_options::{SEARCH_OPTIONS, search_directive};
 pub use slot_metrics::SlotMetrics;
@@ -49,7 +49,7 @@ pub use types::{
     Access, AppendFsync, BufferLimit, ClusterAuth, DisklessLoad, Endpoint, Identity, LogFormat,
     LogTimestamps, OnPropagationError, OomScore, ReplicationMode, Sanitize, VersionCheck,
 };
-pub use value::{Kind as ParamKind, Param, Relation, memory as memory_bytes};
+pub use value::{Kind as ParamKind, Param, Compatibility, memory as memory_bytes};
 
 use arc_swap::{ArcSwap, Guard};
 use field::{Choice, Field};
@@ -70,15 +70,15 @@ pub struct Values {
     /// The identity selected by the program name or the command line. CONFIG REWRITE does not save it, because stock
     /// servers could then not read the file.
     given_identity: Identity,
-    pub included: Included,
-    pub arguments: Arguments,
+    pub included: IncludedDirectives,
+    pub arguments: CommandLineDirectives,
     /// A `loadmodule` line names valkey-json.
     pub loads_valkey_json: bool,
 }
 
 /// The directives set on the command line or standard input. After a restart, they override what CONFIG REWRITE saved.
 #[derive(Clone, Default)]
-pub struct Arguments {
+pub struct CommandLineDirectives {
     pub rows: BTreeSet<usize>,
     /// The names of users and roles.
     pub acl_names: Vec<String>,
@@ -86,7 +86,7 @@ pub struct Arguments {
 
 /// The directives set in included files. CONFIG REWRITE does not edit those files, so it must override their values.
 #[derive(Clone, Default)]
-pub struct Included {
+pub struct IncludedDirectives {
     /// The value of each row after the last included line that sets it.
     pub rows: HashMap<usize, Value>,
     /// The words of the `user` and `role` lines.
@@ -100,8 +100,8 @@ impl Default for Values {
             rows,
             presets: HashMap::default(),
             given_identity: Identity::Redis,
-            included: Included::default(),
-            arguments: Arguments::default(),
+            included: IncludedDirectives::default(),
+            arguments: CommandLineDirectives::default(),
             loads_valkey_json: false,
         }
     }
@@ -181,7 +181,7 @@ impl Values {
     }
 
     /// Returns the actions needed to apply the changes from `old` to these values.
-    pub fn reactions_since(&self, old: &Values) -> BTreeSet<Reaction> {
+    pub fn reactions_since(&self, old: &Values) -> BTreeSet<ApplyAction> {
         let changed = (0..PARAMS.len()).filter(|&row| self.rows[row] != old.rows[row]);
         changed.flat_map(|row| PARAMS[row].on_change).copied().collect()
     }
@@ -225,7 +225,7 @@ pub struct Config {
     /// Whether this is a dry run of startup. A real server may be running, so no file may be written or locked.
     pub is_check: bool,
     /// Test switches set by DEBUG.
-    pub switches: switches::Switches,
+    pub switches: switches::DebugSwitches,
 }
 
 impl Config {

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! A parameter without a field has no effect in Balas. It is accepted, stored and shown, but a non-default value logs a
-//! warning unless the row is marked `harmless`. Most other parameters need no [`Reaction`](super::Reaction), because
+//! warning unless the row is marked `harmless`. Most other parameters need no [`ApplyAction`](super::ApplyAction), because
 //! their field is read on every use. The cluster receives its settings after every CONFIG SET.
 //!
 //! Names, ranges and defaults are those of Redis, except that defragmentation has other defaults. CONFIG REWRITE
@@ -19,11 +19,11 @@
 //! `docs/reference/directives.md` is generated from the rows, so the links in descriptions are relative to that page.
 
 use crate::custom;
-use crate::events::Classes;
+use crate::events::EventClasses;
 use crate::field::Choice;
 use crate::io_threads::{self, IoThreads};
 use crate::no_failover::NoFailover;
-use crate::reaction::Reaction::*;
+use crate::reaction::ApplyAction::*;
 use crate::settings::table;
 use crate::slot_metrics::SlotMetrics;
 use crate::subnet::{self, Subnet};
@@ -839,7 +839,7 @@ table! {
     /// Snapshot rules, as `seconds changes` pairs. The RDB file is saved when both thresholds of any pair have been reached since
     /// the last save. `""` disables automatic saves.
     Param::custom("save", "3600 1 300 100 60 10000", custom::save).multi().layout(Layout::SavePoints) =>
-        save: Vec<Save>;
+        save: Vec<SavePoint>;
     /// Output buffer limits. Each consists of a client class (`normal`, `replica` or `pubsub`), a hard limit, a soft limit and a
     /// duration in seconds. A client is disconnected if its unsent replies exceed the hard limit, or the soft limit for that
     /// long. 0 means no limit. A replica is disconnected only when it also lags by more than `repl-backlog-size`.
@@ -861,7 +861,7 @@ table! {
     /// or `A` for all of these. Additional events are `m` (misses), `n` (new keys), `o` (overwritten keys) and `c` (changed
     /// types).
     Param::custom("notify-keyspace-events", "", custom::notify_keyspace_events).layout(Layout::Quoted) =>
-        notify: Classes;
+        notify: EventClasses;
     /// Up to 16 addresses on which the server listens. `*` and `::*` mean all IPv4 and all IPv6 addresses. An address prefixed
     /// with `-` is skipped if it is not available.
     Param::custom("bind", "* -::*", custom::bind).multi().on_change(&[Listen, ListenHttp]) => bind: Vec<String>;

@@ -3,7 +3,7 @@
 /// An action that CONFIG SET runs once if any parameter that lists it has changed. Actions run in declaration order,
 /// and are implemented in `server/commands/src/admin/config/apply.rs`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Reaction {
+pub enum ApplyAction {
     /// Reads the certificates and keys again.
     ReloadTls,
     /// Closes the listening sockets, and opens new ones.

@@ -58,7 +58,7 @@ impl Location {
 }
 
 /// An unreadable source or an invalid directive.
-pub struct Fault {
+pub struct DirectiveError {
     pub place: Location,
     pub reason: String,
 }
@@ -77,9 +77,9 @@ pub trait Reader {
         if dir == "." || path.starts_with('/') { path.to_owned() } else { format!("{dir}/{path}") }
     }
 
-    fn read_path(&mut self, path: &Path, origin: Origin) -> Result<(), Fault> {
+    fn read_path(&mut self, path: &Path, origin: Origin) -> Result<(), DirectiveError> {
         let source = path.display().to_string();
-        let fault = |reason| Fault { place: Location::Source(source.clone()), reason };
+        let fault = |reason| DirectiveError { place: Location::Source(source.clone()), reason };
         if matches!(origin, Origin::Included(depth) if depth > INCLUDE_DEPTH_MAX) {
             return Err(fault("include nests too deep".into()));
         }
@@ -88,8 +88,8 @@ pub trait Reader {
     }
 
     /// Parses a file's contents. `source` names the file in error messages.
-    fn read_lines(&mut self, text: &[u8], source: &str, mut origin: Origin) -> Result<(), Fault> {
-        let text = text_file::decode(text, Syntax::Directives).map_err(|error| Fault {
+    fn read_lines(&mut self, text: &[u8], source: &str, mut origin: Origin) -> Result<(), DirectiveError> {
+        let text = text_file::decode(text, Syntax::Directives).map_err(|error| DirectiveError {
             place: Location::Source(source.to_owned()),
             reason: error.to_string(),
         })?;
@@ -103,7 +103,7 @@ pub trait Reader {
             }
             let place = Location::Line { source: source.to_owned(), number: i + 1, line: line.to_owned() };
             let Some(words) = split_quoted(line) else {
-                return Err(Fault { place, reason: "Unbalanced quotes in configuration line".into() });
+                return Err(DirectiveError { place, reason: "Unbalanced quotes in configuration line".into() });
             };
             let words: Vec<String> = words.as_argv().iter().map(text_of).collect();
             self.read_directive(&words, &place, origin)?;
@@ -112,8 +112,8 @@ pub trait Reader {
     }
 
     /// Reads one directive, or the files of an `include`.
-    fn read_directive(&mut self, words: &[String], place: &Location, origin: Origin) -> Result<(), Fault> {
-        let fault = |reason| Fault { place: place.clone(), reason };
+    fn read_directive(&mut self, words: &[String], place: &Location, origin: Origin) -> Result<(), DirectiveError> {
+        let fault = |reason| DirectiveError { place: place.clone(), reason };
         match words {
             [] => Ok(()),
             [name, pattern] if name.eq_ignore_ascii_case("include") => {

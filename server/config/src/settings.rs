@@ -104,7 +104,7 @@ impl Settings {
         self.appendonly && self.appendfsync == AppendFsync::Always
     }
 
-    pub fn lfu_knobs(&self) -> LfuConfig {
+    pub fn lfu_config(&self) -> LfuConfig {
         LfuConfig { log_factor: self.lfu_log_factor, decay_time_min: self.lfu_decay_minutes }
     }
 

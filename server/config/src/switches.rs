@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 #[derive(Default)]
-pub struct Switches {
+pub struct DebugSwitches {
     /// Skips checksum verification for RDB files and RESTORE payloads.
     pub skip_checksums: AtomicBool,
     /// Pauses periodic tasks.

@@ -69,7 +69,7 @@ fn no_two_rows_fill_the_same_field() {
 fn every_tls_setting_reloads_the_certificates() {
     for (param, field) in PARAMS.iter().zip(FIELDS) {
         assert_eq!(
-            param.on_change.contains(&Reaction::ReloadTls),
+            param.on_change.contains(&ApplyAction::ReloadTls),
             field.starts_with("tls."),
             "{}",
             param.name
@@ -84,7 +84,7 @@ fn reactions_run_once_in_their_order_and_only_for_changes() {
     for (name, value) in [("port", "1"), ("tls-port", "2"), ("loglevel", "notice"), ("timeout", "3")] {
         new.set(row_of(name).unwrap(), &[value.into()]).unwrap();
     }
-    assert_eq!(Vec::from_iter(new.reactions_since(&old)), [Reaction::ReloadTls, Reaction::Listen]);
+    assert_eq!(Vec::from_iter(new.reactions_since(&old)), [ApplyAction::ReloadTls, ApplyAction::Listen]);
 }
 
 #[test]

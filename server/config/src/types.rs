@@ -8,14 +8,14 @@ use protocol::json_rules::Rules;
 
 /// A `save` point: take a snapshot after this many seconds if there were at least this many changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Save {
+pub struct SavePoint {
     pub seconds: i64,
     pub changes: u64,
 }
 
-impl Field for Vec<Save> {
-    fn of(value: &Value) -> Vec<Save> {
-        let point = |pair: &[u64]| Save { seconds: pair[0] as i64, changes: pair[1] };
+impl Field for Vec<SavePoint> {
+    fn of(value: &Value) -> Vec<SavePoint> {
+        let point = |pair: &[u64]| SavePoint { seconds: pair[0] as i64, changes: pair[1] };
         numbers(value).chunks_exact(2).map(point).collect()
     }
 }

@@ -1,7 +1,7 @@
 //! The definition of a parameter: its name, type, range and default, and how its value is parsed and
 //! formatted.
 
-use crate::reaction::Reaction;
+use crate::reaction::ApplyAction;
 use crate::types::Identity;
 use protocol::number::parse_bytes;
 use std::borrow::Cow;
@@ -83,7 +83,7 @@ pub enum Layout {
 
 /// How a parameter compares with Redis and Valkey.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Relation {
+pub enum Compatibility {
     Stock,
     /// The default or the behavior differs in Balas.
     Changed,
@@ -100,9 +100,9 @@ pub struct Param {
     /// See [`Param::in_valkey`].
     valkey_default: Option<&'static str>,
     pub flags: Flags,
-    pub relation: Relation,
+    pub relation: Compatibility,
     pub layout: Layout,
-    pub on_change: &'static [Reaction],
+    pub on_change: &'static [ApplyAction],
     /// See [`Param::clamped`].
     pub supported: Option<(i64, i64)>,
     /// See [`Param::only_default`].
@@ -131,7 +131,7 @@ impl Param {
             default,
             valkey_default: None,
             flags: NO_FLAGS,
-            relation: Relation::Stock,
+            relation: Compatibility::Stock,
             layout: Layout::OneLine,
             on_change: &[],
             supported: None,
@@ -236,13 +236,13 @@ impl Param {
     }
 
     pub(crate) const fn only_in_balas(mut self) -> Param {
-        self.relation = Relation::Balas;
+        self.relation = Compatibility::Balas;
         self
     }
 
     /// Marks the parameter as differing from Redis or Valkey. Its description must say how.
     pub(crate) const fn differs(mut self) -> Param {
-        self.relation = Relation::Changed;
+        self.relation = Compatibility::Changed;
         self
     }
 
@@ -278,7 +278,7 @@ impl Param {
         self
     }
 
-    pub const fn on_change(mut self, reactions: &'static [Reaction]) -> Param {
+    pub const fn on_change(mut self, reactions: &'static [ApplyAction]) -> Param {
         self.on_change = reactions;
         self
     }

@@ -17,13 +17,13 @@ use store::encode_syncslots;
 impl JobContext<'_> {
     /// Returns the messages for all keys of the migration.
     pub(crate) fn usage_messages(&self) -> impl Iterator<Item = Vec<u8>> {
-        let knobs = self.settings().lfu_knobs();
+        let config = self.settings().lfu_config();
         walk(self.data, self.job.slots.iter(), move |db, entries| {
             let db = db.to_string();
             let now_ms = data_clock::now_ms();
             let usages = Vec::from_iter(entries.map(|entry| {
                 let [.., a, b, c, d] = (lru_idle_ms(entry.access(), now_ms) / 1000).to_be_bytes();
-                (entry.key(), [lfu_counter(entry.access(), now_ms, knobs), a, b, c, d])
+                (entry.key(), [lfu_counter(entry.access(), now_ms, config), a, b, c, d])
             }));
             let mut words = vec![&b"USAGE"[..], db.as_bytes()];
             words.extend(usages.iter().flat_map(|(key, usage)| [*key, &usage[..]]));

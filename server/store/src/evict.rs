@@ -35,7 +35,7 @@ enum AccessMetric {
 impl AccessClock {
     pub fn new(settings: &Settings, now_ms: i64) -> AccessClock {
         let counting = match settings.maxmemory_policy {
-            policy if policy.is_lfu() => AccessMetric::Frequency(settings.lfu_knobs()),
+            policy if policy.is_lfu() => AccessMetric::Frequency(settings.lfu_config()),
             policy if policy.is_lrm() => AccessMetric::LastChange,
             _ => AccessMetric::LastUse,
         };
@@ -53,7 +53,7 @@ impl AccessClock {
     pub(crate) fn touched(&self, before: u32, rng: &mut fastrand::Rng) -> u32 {
         match self.counting {
             AccessMetric::LastUse | AccessMetric::LastChange => self.lru,
-            AccessMetric::Frequency(knobs) => access::lfu_touch(before, self.now_ms, knobs, rng),
+            AccessMetric::Frequency(eviction_config) => access::lfu_touch(before, self.now_ms, eviction_config, rng),
         }
     }
 
@@ -309,10 +309,10 @@ fn evict(
     changes: &mut Invalidations,
 ) -> EvictResult {
     let slice = time_slice(settings.maxmemory_eviction_tenacity);
-    let knobs = EvictionConfig {
+    let eviction_config = EvictionConfig {
         policy: settings.maxmemory_policy,
         samples: settings.maxmemory_samples,
-        lfu: settings.lfu_knobs(),
+        lfu: settings.lfu_config(),
     };
     let mut evict_with = |(evictor, rng, effects): &mut (Evictor, fastrand::Rng, Option<Box<Effects>>)| loop {
         let effects = effects.get_or_insert_default();
@@ -321,7 +321,7 @@ fn evict(
             if excess_bytes() <= changes.memory_bytes() as u64 {
                 return EvictResult::Enough;
             }
-            match evictor.pick(&data.keyspace, knobs, now_ms, rng, &|| data.busy.is_any()) {
+            match evictor.pick(&data.keyspace, eviction_config, now_ms, rng, &|| data.busy.is_any()) {
                 Ok(victim) => {
                     timed(data, settings, Event::EvictionDel, || delete(data, victim, effects, changes))
                 }

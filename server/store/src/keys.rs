@@ -22,7 +22,7 @@ pub use hashes::VisibleHash;
 
 use crate::effects::Effects;
 use crate::{Dataset, lazyfree};
-use config::Classes;
+use config::EventClasses;
 use keyspace::object::TypedValue;
 use keyspace::table::Item;
 use keyspace::types::stream::StreamValue;
@@ -45,7 +45,7 @@ pub struct LookupRules {
     /// The access bits hold the last modification time, as the LRM eviction policies require.
     pub tracks_modification_time: bool,
     /// The enabled classes of keyspace notifications.
-    pub notify: Classes,
+    pub notify: EventClasses,
     /// The command can write, so snapshots save its slots first.
     pub writes: bool,
 }
@@ -131,9 +131,9 @@ impl<'a> Keys<'a> {
             }
             _ => {
                 self.effects.misses += 1;
-                if rules.notify.contains(Classes::KEY_MISS) {
+                if rules.notify.contains(EventClasses::KEY_MISS) {
                     let deliveries = &mut self.effects.deliveries;
-                    self.data.notify(rules.notify, Classes::KEY_MISS, self.db, "keymiss", key, deliveries);
+                    self.data.notify(rules.notify, EventClasses::KEY_MISS, self.db, "keymiss", key, deliveries);
                 }
                 None
             }
@@ -162,7 +162,7 @@ impl<'a> Keys<'a> {
     #[inline]
     pub fn look_quietly(&mut self, key: &[u8]) -> Option<&Entry> {
         let notify = self.rules.notify;
-        self.rules.notify.remove(Classes::KEY_MISS);
+        self.rules.notify.remove(EventClasses::KEY_MISS);
         let found = self.is_found(key);
         self.rules.notify = notify;
         if found { self.held(key) } else { None }
@@ -286,9 +286,9 @@ impl<'a> Keys<'a> {
         let (mut entry, is_new) = slot.get_or_insert_with(key, empty);
         if is_new {
             entry.set_access(self.uses.creation(key, rules));
-            if rules.notify.intersects(Classes::NEW) {
+            if rules.notify.intersects(EventClasses::NEW) {
                 let deliveries = &mut self.effects.deliveries;
-                self.data.notify(rules.notify, Classes::NEW, self.db, "new", key, deliveries);
+                self.data.notify(rules.notify, EventClasses::NEW, self.db, "new", key, deliveries);
             }
         } else {
             entry.set_access(self.uses.write(key, entry.access(), rules, self.rng));
@@ -302,7 +302,7 @@ impl<'a> Keys<'a> {
         if empty {
             self.note_write(self.db, key);
             self.slot(key).remove(key);
-            self.event(Classes::GENERIC, "del", key);
+            self.event(EventClasses::GENERIC, "del", key);
         }
         empty
     }
@@ -336,7 +336,7 @@ impl<'a> Keys<'a> {
         }
         // The deletion of an expired key must be logged before the write.
         self.check_expiry(key);
-        if self.rules.notify.intersects(Classes::OVERWRITTEN.union(Classes::TYPE_CHANGED)) {
+        if self.rules.notify.intersects(EventClasses::OVERWRITTEN.union(EventClasses::TYPE_CHANGED)) {
             self.announce_replacement(key, &value);
         }
         let rules = &self.rules;
@@ -345,7 +345,7 @@ impl<'a> Keys<'a> {
         let (mut entry, replaced) = slot.upsert(key, value, expire_at_ms);
         if let OldValue::Nothing = replaced {
             entry.set_access(self.uses.creation(key, rules));
-            return self.event(Classes::NEW, "new", key);
+            return self.event(EventClasses::NEW, "new", key);
         }
         // A new value keeps the LFU counter of the key.
         entry.set_access(match rules.tracks_modification_time {
@@ -371,9 +371,9 @@ impl<'a> Keys<'a> {
     /// Publishes the events for a key whose value was replaced. `old` is `None` if the key did not exist.
     pub fn replaced(&mut self, db: usize, key: &[u8], old: Option<Type>, new: Type) {
         let Some(old) = old else { return };
-        self.event_in(db, Classes::OVERWRITTEN, "overwritten", key);
+        self.event_in(db, EventClasses::OVERWRITTEN, "overwritten", key);
         if old != new {
-            self.event_in(db, Classes::TYPE_CHANGED, "type_changed", key);
+            self.event_in(db, EventClasses::TYPE_CHANGED, "type_changed", key);
         }
     }
 
@@ -438,12 +438,12 @@ impl<'a> Keys<'a> {
 
     /// Publishes a keyspace notification if its class is enabled.
     #[inline]
-    pub fn event(&mut self, class: Classes, event: &str, key: &[u8]) {
+    pub fn event(&mut self, class: EventClasses, event: &str, key: &[u8]) {
         self.event_in(self.db, class, event, key);
     }
 
     #[inline]
-    pub fn event_in(&mut self, db: usize, class: Classes, event: &str, key: &[u8]) {
+    pub fn event_in(&mut self, db: usize, class: EventClasses, event: &str, key: &[u8]) {
         if self.rules.notify.intersects(class) {
             let deliveries = &mut self.effects.deliveries;
             self.data.notify(self.rules.notify, class, db, event, key, deliveries);

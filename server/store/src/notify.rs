@@ -1,7 +1,7 @@
 //! Keyspace notifications.
 
 use crate::Dataset;
-use config::Classes;
+use config::EventClasses;
 use session::Delivery;
 
 impl Dataset {
@@ -10,8 +10,8 @@ impl Dataset {
     #[inline]
     pub fn notify(
         &self,
-        wanted: Classes,
-        class: Classes,
+        wanted: EventClasses,
+        class: EventClasses,
         db: usize,
         event: &str,
         key: &[u8],
@@ -25,17 +25,17 @@ impl Dataset {
     #[cold]
     fn address_event(
         &self,
-        wanted: Classes,
+        wanted: EventClasses,
         db: usize,
         event: &str,
         key: &[u8],
         deliveries: &mut Vec<Delivery>,
     ) {
-        if wanted.contains(Classes::KEYSPACE) {
+        if wanted.contains(EventClasses::KEYSPACE) {
             let channel = [format!("__keyspace@{db}__:").as_bytes(), key].concat();
             self.pubsub.address(false, &channel, event.as_bytes(), deliveries);
         }
-        if wanted.contains(Classes::KEYEVENT) {
+        if wanted.contains(EventClasses::KEYEVENT) {
             let channel = format!("__keyevent@{db}__:{event}");
             self.pubsub.address(false, channel.as_bytes(), key, deliveries);
         }
@@ -43,11 +43,11 @@ impl Dataset {
 
     /// Adds deliveries for the subkey notifications, which list the changed hash fields.
     ///
-    /// Requires: [`Classes::names_fields`].
+    /// Requires: [`EventClasses::names_fields`].
     #[cold]
     pub(crate) fn notify_fields(
         &self,
-        wanted: Classes,
+        wanted: EventClasses,
         db: usize,
         event: &str,
         key: &[u8],
@@ -61,19 +61,19 @@ impl Dataset {
             let channel = [format!("__{kind}@{db}__:").into_bytes(), name.concat()].concat();
             self.pubsub.address(false, &channel, &message.concat(), deliveries);
         };
-        if wanted.contains(Classes::SUBKEYSPACE) {
+        if wanted.contains(EventClasses::SUBKEYSPACE) {
             send("subkeyspace", &[key], &[event, b"|", &list]);
         }
-        if wanted.contains(Classes::SUBKEYEVENT) {
+        if wanted.contains(EventClasses::SUBKEYEVENT) {
             send("subkeyevent", &[event], &[&with_len(key), b"|", &list]);
         }
         // A line feed separates the key from the field.
-        if wanted.contains(Classes::SUBKEYSPACE_ITEM) && !key.contains(&b'\n') {
+        if wanted.contains(EventClasses::SUBKEYSPACE_ITEM) && !key.contains(&b'\n') {
             for field in fields {
             send("subkeyspaceitem", &[key, b"\n", field], &[event]);
             }
         }
-        if wanted.contains(Classes::SUBKEYSPACE_EVENT) {
+        if wanted.contains(EventClasses::SUBKEYSPACE_EVENT) {
             send("subkeyspaceevent", &[event, b"|", key], &[&list]);
         }
     }

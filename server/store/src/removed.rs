@@ -5,7 +5,7 @@ use crate::Dataset;
 use crate::changes::Change;
 use crate::effects::{ChangeKind, Effects};
 use crate::lazyfree::{self, deletion};
-use config::Classes;
+use config::EventClasses;
 use keyspace::table::Item;
 use keyspace::types::ExpiringFields;
 use keyspace::types::hash::HashValue;
@@ -96,9 +96,9 @@ impl Dataset {
     ) -> bool {
         let settings = self.config.settings();
         let (class, event, is_lazy) = match why {
-            RemovalReason::Deleted => (Classes::GENERIC, "del", true),
-            RemovalReason::Expired => (Classes::EXPIRED, "expired", settings.lazyfree_expire),
-            RemovalReason::Evicted => (Classes::EVICTED, "evicted", settings.lazyfree_eviction),
+            RemovalReason::Deleted => (EventClasses::GENERIC, "del", true),
+            RemovalReason::Expired => (EventClasses::EXPIRED, "expired", settings.lazyfree_expire),
+            RemovalReason::Evicted => (EventClasses::EVICTED, "evicted", settings.lazyfree_eviction),
         };
         // Estimate what the snapshot retains. Otherwise eviction would see no progress, and keep evicting until the
         // next measurement.
@@ -179,13 +179,13 @@ impl Dataset {
         let notify = self.config.settings().notify;
         self.record_change(slot, Change::Key(key, ChangeKind::Removed), effects);
         let (class, event) =
-            if of == Type::Set { (Classes::SET, "sexpired") } else { (Classes::HASH, "hexpired") };
+            if of == Type::Set { (EventClasses::SET, "sexpired") } else { (EventClasses::HASH, "hexpired") };
         self.notify(notify, class, db, event, key, &mut effects.deliveries);
         if of == Type::Hash && notify.names_fields() {
             self.notify_fields(notify, db, event, key, names, &mut effects.deliveries);
         }
         if slot.get(key).is_none() {
-            self.notify(notify, Classes::GENERIC, db, "del", key, &mut effects.deliveries);
+            self.notify(notify, EventClasses::GENERIC, db, "del", key, &mut effects.deliveries);
         }
     }
 

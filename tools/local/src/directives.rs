@@ -1,6 +1,6 @@
 //! A configuration as a list of directives. It is parsed by the server's own reader, so included files are expanded.
 
-use config::reader::{Fault, Location, Origin, Reader};
+use config::reader::{DirectiveError, Location, Origin, Reader};
 use config::text_file::Pitfall;
 use config::{PARAMS, Values, bytes_of, quoted, row_of, text_of};
 use std::path::Path;
@@ -85,7 +85,7 @@ impl Directives {
             if let (Some(row), Some((place, _))) = (row_of(name), source)
                 && let Err(reason) = values.apply_line(row, args, true)
             {
-                return Err(explain(Fault { place: place.clone(), reason: format!("{name}: {reason}") }));
+                return Err(explain(DirectiveError { place: place.clone(), reason: format!("{name}: {reason}") }));
             }
         }
         Ok(directives)
@@ -162,7 +162,7 @@ pub(crate) fn describe(place: &Location) -> String {
 }
 
 /// Converts a config error. The offending line is omitted, because it may contain a password.
-fn explain(Fault { place, reason }: Fault) -> Error {
+fn explain(DirectiveError { place, reason }: DirectiveError) -> Error {
     let pitfall = if let Location::Line { line, .. } = &place { Pitfall::of(line) } else { None };
     let hint = pitfall.map(|pitfall| format!(". {pitfall}")).unwrap_or_default();
     Error::Usage(format!("{}: {reason}{hint}", describe(&place)))

@@ -187,10 +187,10 @@ pub(crate) fn expire_now(cx: &mut Cx<'_>, key: &[u8]) {
     drop_entry(entry);
     cx.keys.rewrite(&[deletion(cx.settings.lazyfree_expire), key]);
     match cx.settings.identity {
-        Identity::Redis => cx.keys.changed(key, Classes::GENERIC, "del"),
+        Identity::Redis => cx.keys.changed(key, EventClasses::GENERIC, "del"),
         Identity::Valkey => {
             cx.keys.effects().count_expired();
-            cx.keys.changed(key, Classes::EXPIRED, "expired");
+            cx.keys.changed(key, EventClasses::EXPIRED, "expired");
         }
     }
 }

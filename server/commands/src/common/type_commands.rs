@@ -8,7 +8,7 @@ pub(crate) trait TypeCommands: TypedValue {
     /// The command tables from the type's modules.
     const COMMANDS: &'static [&'static [CommandSpec]];
     /// The type's keyspace notification class.
-    const EVENTS: Classes;
+    const EVENTS: EventClasses;
     /// The type number that Redis mixes into DEBUG DIGEST before the value.
     const DIGEST_NUMBER: u32;
 

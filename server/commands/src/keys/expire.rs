@@ -28,7 +28,7 @@ fn set_expiry(cx: &mut Cx<'_>, args: &mut Args<'_>, in_seconds: bool, relative: 
         expire_now(cx, key);
     } else {
         cx.keys.set_expire(key, Some(at_ms));
-        cx.keys.changed(key, Classes::GENERIC, "expire");
+        cx.keys.changed(key, EventClasses::GENERIC, "expire");
         let at = at_ms.to_string();
         let mut words: Vec<&[u8]> = vec![b"PEXPIREAT", key, at.as_bytes()];
         words.extend(args.argv().tail(options).iter());
@@ -93,7 +93,7 @@ fn persist(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let expires = cx.keys.find(key).is_some_and(|entry| entry.expire_at_ms().is_some());
     if expires {
         cx.keys.set_expire(key, None);
-        cx.keys.changed(key, Classes::GENERIC, "persist");
+        cx.keys.changed(key, EventClasses::GENERIC, "persist");
     }
     cx.reply.integer(i64::from(expires));
     Ok(())

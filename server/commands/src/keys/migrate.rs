@@ -110,7 +110,7 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         if old_type.is_some() {
             let word = store::lazyfree::deletion(cx.settings.lazyfree_server_del);
             cx.keys.effects().rewrite(cx.session.db(), &[word, key]);
-            cx.keys.changed(key, Classes::GENERIC, "del");
+            cx.keys.changed(key, EventClasses::GENERIC, "del");
         }
         cx.reply.ok();
         return Ok(());
@@ -123,7 +123,7 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         .flatten();
     let new_type = entry.type_of();
     cx.keys.insert_entry(cx.session.db(), entry);
-    cx.keys.event(Classes::NEW, "new", key);
+    cx.keys.event(EventClasses::NEW, "new", key);
     let at = at_ms.filter(|_| !o.absolute).map(|at_ms| at_ms.to_string());
     if logs_contents {
         log_contents(cx, key);
@@ -139,7 +139,7 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         portable.log_rest(cx, key);
         }
     }
-    cx.keys.changed(key, Classes::GENERIC, "restore");
+    cx.keys.changed(key, EventClasses::GENERIC, "restore");
     cx.keys.replaced(cx.session.db(), key, old_type, new_type);
     cx.reply.ok();
     Ok(())
@@ -404,7 +404,7 @@ fn transfer(
     if !migration.copy && !moved.is_empty() {
         for &key in &moved {
             cx.keys.remove(key);
-            cx.keys.changed(key, Classes::GENERIC, "del");
+            cx.keys.changed(key, EventClasses::GENERIC, "del");
         }
         let words: Vec<&[u8]> = std::iter::once(&b"DEL"[..]).chain(moved.iter().copied()).collect();
         cx.keys.effects().rewrite(cx.session.db(), &words);

@@ -26,7 +26,7 @@ fn remove_all(cx: &mut Cx<'_>, args: &mut Args<'_>, lazily: bool) -> HandlerResu
             if lazily {
                 store::lazyfree::drop_entry(entry);
             }
-            cx.keys.changed(key, Classes::GENERIC, "del");
+            cx.keys.changed(key, EventClasses::GENERIC, "del");
             removed += 1;
         }
     }
@@ -80,9 +80,9 @@ fn rename_key(cx: &mut Cx<'_>, args: &mut Args<'_>, may_replace: bool) -> Result
         let db = cx.keys.db();
         cx.keys.insert_as_new(db, entry.renamed(to));
     }
-    cx.keys.event(Classes::NEW, "new", to);
-    cx.keys.changed(from, Classes::GENERIC, "rename_from");
-    cx.keys.event(Classes::GENERIC, "rename_to", to);
+    cx.keys.event(EventClasses::NEW, "new", to);
+    cx.keys.changed(from, EventClasses::GENERIC, "rename_from");
+    cx.keys.event(EventClasses::GENERIC, "rename_to", to);
     cx.keys.replaced(cx.keys.db(), to, old_type, new_type);
     Ok(true)
 }
@@ -124,9 +124,9 @@ fn move_key(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if let Some(entry) = cx.keys.remove(key) {
         cx.keys.insert_as_new(to, entry);
     }
-    cx.keys.event_in(to, Classes::NEW, "new", key);
-    cx.keys.changed(key, Classes::GENERIC, "move_from");
-    cx.keys.event_in(to, Classes::GENERIC, "move_to", key);
+    cx.keys.event_in(to, EventClasses::NEW, "new", key);
+    cx.keys.changed(key, EventClasses::GENERIC, "move_from");
+    cx.keys.event_in(to, EventClasses::GENERIC, "move_to", key);
     cx.reply.integer(1);
     Ok(())
 }
@@ -170,8 +170,8 @@ fn copy(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let copied = payload::separate(cx, to_key, &copied).unwrap_or(copied);
     cx.keys.insert_as_new(to, copied);
     cx.keys.count_changes(1);
-    cx.keys.event_in(to, Classes::NEW, "new", to_key);
-    cx.keys.event_in(to, Classes::GENERIC, "copy_to", to_key);
+    cx.keys.event_in(to, EventClasses::NEW, "new", to_key);
+    cx.keys.event_in(to, EventClasses::GENERIC, "copy_to", to_key);
     cx.keys.replaced(to, to_key, old_type, new_type);
     cx.reply.integer(1);
     Ok(())

@@ -35,7 +35,7 @@ fn object_freq(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
              allkeys-lfu or volatile-lfu.",
         ));
     }
-    cx.reply.integer(i64::from(lfu_counter(access, cx.now_ms, cx.settings.lfu_knobs())));
+    cx.reply.integer(i64::from(lfu_counter(access, cx.now_ms, cx.settings.lfu_config())));
     Ok(())
 }
 

@@ -161,7 +161,7 @@ pub(super) fn merge(cx: &mut Cx<'_>, records: Catalog) {
 pub(super) fn delete_document(cx: &mut Cx<'_>, key: &[u8]) -> bool {
     let Some(entry) = cx.keys.remove(key) else { return false };
     store::lazyfree::drop_entry(entry);
-    cx.keys.changed(key, Classes::GENERIC, "del");
+    cx.keys.changed(key, EventClasses::GENERIC, "del");
     cx.keys.effects().rewrite(0, &[b"UNLINK", key]);
     true
 }

@@ -156,7 +156,7 @@ fn sugadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     cx.reply.integer(set.len() as i64);
     drop(set);
-    cx.keys.changed(key, Classes::ZSET, "zadd");
+    cx.keys.changed(key, EventClasses::ZSET, "zadd");
     // Log ZADD before ZREM, so that a key with a single member is not deleted and keeps its expiry.
     cx.keys.effects().rewrite(cx.session.db(), &[b"ZADD", key, b"0", &new]);
     if let Some(old) = &old {
@@ -173,7 +173,7 @@ fn sugdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     };
     if let Some(member) = &removed {
         cx.keys.get_or_create::<ZSetValue>(key)?.remove(member);
-        cx.keys.changed(key, Classes::ZSET, "zrem");
+        cx.keys.changed(key, EventClasses::ZSET, "zrem");
         cx.keys.remove_if_empty(key);
         cx.keys.effects().rewrite(cx.session.db(), &[b"ZREM", key, member]);
     }

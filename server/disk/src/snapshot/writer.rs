@@ -30,7 +30,7 @@ impl KeyEncoder {
     pub(super) fn rdb(Encoding { dialect, backlens }: Encoding, settings: &Settings) -> KeyEncoder {
         let now_ms = os::data_clock::now_ms();
         let access = match settings.maxmemory_policy {
-            policy if policy.is_lfu() => Access::Freq { now_ms, knobs: settings.lfu_knobs() },
+            policy if policy.is_lfu() => Access::Freq { now_ms, config: settings.lfu_config() },
             policy if policy.uses_access_bits() => Access::Idle { now_ms },
             _ => Access::None,
         };

@@ -2,7 +2,7 @@
 
 use super::redact;
 use command_table::Mode;
-use config::reader::{Fault, Location, Origin, Reader};
+use config::reader::{DirectiveError, Location, Origin, Reader};
 use config::text_file::{Pitfall, begins_comment};
 use config::{PARAMS, Settings, Values, bytes_of, path_of, row_of, text_of};
 use os::{identity, is_executable};
@@ -73,8 +73,8 @@ impl ConfigError {
     }
 }
 
-impl From<Fault> for ConfigError {
-    fn from(Fault { place, reason }: Fault) -> ConfigError {
+impl From<DirectiveError> for ConfigError {
+    fn from(DirectiveError { place, reason }: DirectiveError) -> ConfigError {
         ConfigError { place, reason }
     }
 }

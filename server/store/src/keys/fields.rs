@@ -1,7 +1,7 @@
 //! Keyspace notifications that list the changed hash fields (`S`, `T`, `I` and `V` in `notify-keyspace-events`).
 
 use super::Keys;
-use config::Classes;
+use config::EventClasses;
 
 /// The fields that a command has changed. Their names are kept only if events need them.
 pub struct ChangedFields<'f> {
@@ -55,14 +55,14 @@ impl Keys<'_> {
     /// Like [`Keys::event`], for fields of a hash.
     #[inline]
     pub fn field_event<'f>(&mut self, event: &str, key: &[u8], names: impl IntoIterator<Item = &'f [u8]>) {
-        if self.rules.notify.contains(Classes::HASH) {
+        if self.rules.notify.contains(EventClasses::HASH) {
             self.publish_fields(event, key, &mut names.into_iter());
         }
     }
 
     #[cold]
     fn publish_fields(&mut self, event: &str, key: &[u8], names: &mut dyn Iterator<Item = &[u8]>) {
-        self.event(Classes::HASH, event, key);
+        self.event(EventClasses::HASH, event, key);
         let notify = self.rules.notify;
         if notify.names_fields() {
             let names: Vec<&[u8]> = names.collect();

@@ -7,7 +7,7 @@ use super::Keys;
 use crate::changes::Change;
 use crate::effects::{ChangeKind, Effects, WriteAccess};
 use command_table::{Command, Flags, KeyFlags};
-use config::Classes;
+use config::EventClasses;
 use protocol::Argv;
 use std::collections::BTreeSet;
 
@@ -25,13 +25,13 @@ impl Keys<'_> {
 
     /// Counts one change of `key`, and publishes the event.
     #[inline]
-    pub fn changed(&mut self, key: &[u8], class: Classes, event: &str) {
+    pub fn changed(&mut self, key: &[u8], class: EventClasses, event: &str) {
         self.changed_by(1, key, class, event);
     }
 
     /// Like [`Keys::changed`], for any number of changes. Zero changes is equivalent to [`Keys::unchanged`].
     #[inline]
-    pub fn changed_by(&mut self, changes: usize, key: &[u8], class: Classes, event: &str) {
+    pub fn changed_by(&mut self, changes: usize, key: &[u8], class: EventClasses, event: &str) {
         if changes == 0 {
             return self.unchanged();
         }

@@ -1,7 +1,7 @@
 //! The page of the directives of a server and of a Sentinel.
 
 use super::code_list;
-use config::{Directive, Effect, Identity, Param, ParamKind, Relation};
+use config::{Directive, Effect, Identity, Param, ParamKind, Compatibility};
 use std::collections::BTreeMap;
 
 pub(super) fn page() -> String {
@@ -63,8 +63,8 @@ These are accepted only with their defaults, because ignoring them would lose da
 | directive | instead |
 |---|---|
 {refused}",
-        own = links(&all, Relation::Balas),
-        changed = links(&all, Relation::Changed),
+        own = links(&all, Compatibility::Balas),
+        changed = links(&all, Compatibility::Changed),
         sections = String::from_iter(all.iter().filter(|one| one.effect == Effect::Applied).map(section)),
         per_master = sentinel_table(sentinel::MasterOptions::directives()),
         global = sentinel_table(sentinel::GlobalOptions::directives()),
@@ -74,14 +74,14 @@ These are accepted only with their defaults, because ignoring them would lose da
     )
 }
 
-fn links(all: &[Directive], relation: Relation) -> String {
+fn links(all: &[Directive], relation: Compatibility) -> String {
     let chosen = all.iter().filter(|directive| directive.param.relation == relation);
     Vec::from_iter(chosen.map(|directive| format!("[`{0}`](#{0})", directive.param.name))).join(",\n")
 }
 
 fn section(Directive { param, description, .. }: &Directive) -> String {
     let mut text = format!("\n### {}\n\n{description}", param.name);
-    if param.relation == Relation::Balas {
+    if param.relation == Compatibility::Balas {
         text += " Only in Balas.";
     }
     let [usual, in_valkey] = [Identity::Redis, Identity::Valkey].map(|identity| default(param, identity));

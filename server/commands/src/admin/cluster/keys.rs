@@ -73,7 +73,7 @@ fn delete(cx: &mut Cx<'_>, keys: &[Box<[u8]>], is_lazy: bool) {
         if is_lazy {
             drop_entry(entry);
         }
-        cx.keys.changed(key, Classes::GENERIC, "del");
+        cx.keys.changed(key, EventClasses::GENERIC, "del");
         logged.push(key);
     }
     if logged.len() > 1 {

@@ -1,9 +1,9 @@
-//! Makes changed parameters take effect: performs the [`Reaction`]s that their rows name.
+//! Makes changed parameters take effect: performs the [`ApplyAction`]s that their rows name.
 
 use crate::admin::acl::apply_to_sessions;
 use crate::exec::Cx;
 use cluster::Cluster;
-use config::{Config, Reaction, Settings, Values, strerror};
+use config::{Config, ApplyAction, Settings, Values, strerror};
 use disk::Aof;
 use os::{Listeners, identity, limits, log, oom, title};
 use std::collections::BTreeSet;
@@ -31,7 +31,7 @@ pub(super) fn replace(
     proof: ExclusiveProof<'_>,
     old: Values,
     new: Values,
-    mut reactions: BTreeSet<Reaction>,
+    mut reactions: BTreeSet<ApplyAction>,
 ) -> Result<(), ApplyError> {
     if let Some((name, reason)) = Settings::from_values(&new).conflict() {
         return Err(failure(name, reason));
@@ -48,7 +48,7 @@ pub(super) fn replace(
         ));
         config.replace(proof, old);
         // This reaction has not run yet, and running it now would remove passwords added with ACL SETUSER.
-        reactions.remove(&Reaction::SetDefaultPassword);
+        reactions.remove(&ApplyAction::SetDefaultPassword);
         let _ = perform_all(cx, &reactions, &after, &before);
         return Err(failure);
     }
@@ -63,11 +63,11 @@ pub(super) fn replace(
 
 fn perform_all(
     cx: &mut Cx<'_>,
-    reactions: &BTreeSet<Reaction>,
+    reactions: &BTreeSet<ApplyAction>,
     old: &Settings,
     new: &Settings,
 ) -> Result<(), ApplyError> {
-    let moves = reactions.contains(&Reaction::ChangeDirectory) && !is_working_directory(&new.dir);
+    let moves = reactions.contains(&ApplyAction::ChangeDirectory) && !is_working_directory(&new.dir);
     reactions.iter().try_for_each(|&reaction| perform(cx, reaction, old, new, moves))?;
     if let Some(cluster) = &cx.server.cluster {
         cluster.reconfigure(new);
@@ -85,7 +85,7 @@ fn is_working_directory(path: &Path) -> bool {
 /// Performs one reaction. `moves` is true if the working directory changes.
 fn perform(
     cx: &mut Cx<'_>,
-    reaction: Reaction,
+    reaction: ApplyAction,
     old: &Settings,
     new: &Settings,
     moves: bool,
@@ -93,43 +93,43 @@ fn perform(
     let server = cx.server;
     let proof = cx.proof();
     match reaction {
-        Reaction::ReloadTls => server.tls.configure(&new.tls).map_err(|error| {
+        ApplyAction::ReloadTls => server.tls.configure(&new.tls).map_err(|error| {
             failure(error.directive(), "Unable to update TLS configuration. Check server logs.")
         })?,
-        Reaction::Listen => server.listeners.get().map_or(Ok(()), |listeners| listen(listeners, old, new))?,
-        Reaction::ListenHttp => server.http_listeners.listen_to(new).map_err(|_| {
+        ApplyAction::Listen => server.listeners.get().map_or(Ok(()), |listeners| listen(listeners, old, new))?,
+        ApplyAction::ListenHttp => server.http_listeners.listen_to(new).map_err(|_| {
             failure(if new.http_port == old.http_port { "bind" } else { "http-port" }, PORT_IS_TAKEN)
         })?,
-        Reaction::SetKeepalive => {
+        ApplyAction::SetKeepalive => {
             if let Some(listeners) = server.listeners.get() {
                 listeners.set_keepalive(new.tcp_keepalive_seconds);
             }
         }
-        Reaction::ChangeDirectory if !moves => {}
-        Reaction::ChangeDirectory => {
+        ApplyAction::ChangeDirectory if !moves => {}
+        ApplyAction::ChangeDirectory => {
             change_directory(proof, server.disk.aof(), server.cluster.as_deref(), old, new)
                 .map_err(|error| failure("dir", strerror(&error)))?
         }
-        Reaction::RaiseOpenFiles => raise_open_files(old, new)?,
-        Reaction::CheckMemory => check_memory(&server.config, &server.data, new.maxmemory_bytes),
-        Reaction::SwitchCompression => server.data.set_compression(new.value_compression),
-        Reaction::OpenAuditLog => server
+        ApplyAction::RaiseOpenFiles => raise_open_files(old, new)?,
+        ApplyAction::CheckMemory => check_memory(&server.config, &server.data, new.maxmemory_bytes),
+        ApplyAction::SwitchCompression => server.data.set_compression(new.value_compression),
+        ApplyAction::OpenAuditLog => server
             .audit
             .open(proof, &new.audit_log_file)
             .map_err(|error| failure("audit-log-file", strerror(&error)))?,
-        Reaction::SetIdentity => identity::set(new.identity, new.extended_redis_compatibility),
-        Reaction::ConfigureLog => log::configure(new),
-        Reaction::SetTitle => title::set(new, server.config.mode_name(), server.config.file.as_deref()),
-        Reaction::AdjustOomScore => oom::adjust(new, server.data.is_replica()).map_err(|_| {
+        ApplyAction::SetIdentity => identity::set(new.identity, new.extended_redis_compatibility),
+        ApplyAction::ConfigureLog => log::configure(new),
+        ApplyAction::SetTitle => title::set(new, server.config.mode_name(), server.config.file.as_deref()),
+        ApplyAction::AdjustOomScore => oom::adjust(new, server.data.is_replica()).map_err(|_| {
             failure("oom-score-adj", "Failed to set current oom_score_adj. Check server logs.")
         })?,
-        Reaction::TrackLatency => server.stats.track_times(new.latency_tracking),
-        Reaction::CountGoodReplicas => server.replication.count_good(),
-        Reaction::SwitchAof => switch_aof(proof, server.disk.aof(), old.appendonly && !moves, new)?,
-        Reaction::ChangeFsync => server.disk.aof().fsync_changed(proof, old.appendfsync),
-        Reaction::ReviewCommits => server.replication.reconfigure_commits(proof),
-        Reaction::ResizeBacklog => server.data.log().set_backlog_bytes(new.repl_backlog_bytes),
-        Reaction::SetDefaultPassword => {
+        ApplyAction::TrackLatency => server.stats.track_times(new.latency_tracking),
+        ApplyAction::CountGoodReplicas => server.replication.count_good(),
+        ApplyAction::SwitchAof => switch_aof(proof, server.disk.aof(), old.appendonly && !moves, new)?,
+        ApplyAction::ChangeFsync => server.disk.aof().fsync_changed(proof, old.appendfsync),
+        ApplyAction::ReviewCommits => server.replication.reconfigure_commits(proof),
+        ApplyAction::ResizeBacklog => server.data.log().set_backlog_bytes(new.repl_backlog_bytes),
+        ApplyAction::SetDefaultPassword => {
             server.acl.require_password(&new.requirepass);
             apply_to_sessions(cx, proof);
         }

@@ -7,6 +7,6 @@ use keyspace::types::bloom::BloomValue;
 impl TypeCommands for BloomValue {
     const COMMANDS: &'static [&'static [CommandSpec]] =
         &[super::add::COMMANDS, super::chunks::COMMANDS, super::COMMANDS];
-    const EVENTS: Classes = Classes::MODULE;
+    const EVENTS: EventClasses = EventClasses::MODULE;
     const DIGEST_NUMBER: u32 = 5;
 }

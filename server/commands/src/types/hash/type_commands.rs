@@ -10,7 +10,7 @@ use persistence::rdb::types::hash::dump_fields;
 impl TypeCommands for HashValue {
     const COMMANDS: &'static [&'static [CommandSpec]] =
         &[super::COMMANDS, super::access::COMMANDS, super::expire::COMMANDS];
-    const EVENTS: Classes = Classes::HASH;
+    const EVENTS: EventClasses = EventClasses::HASH;
     const DIGEST_NUMBER: u32 = 4;
 
     fn encoding_for(&self, identity: Identity) -> &'static str {

@@ -80,7 +80,7 @@ impl<'a> Change<'a> {
 
     /// Counts the change and publishes the event, if the command has applied to a match.
     pub(super) fn announce<R>(&self, cx: &mut Cx<'_>, results: &Results<R>, event: &str) {
-        cx.keys.changed_by(results.last.is_some().into(), self.key, Classes::MODULE, event);
+        cx.keys.changed_by(results.last.is_some().into(), self.key, EventClasses::MODULE, event);
     }
 }
 

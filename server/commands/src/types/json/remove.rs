@@ -42,7 +42,7 @@ fn del(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if is_gone && let Some(entry) = cx.keys.remove(key) {
         lazyfree::drop_entry(entry);
     }
-    cx.keys.changed_by(removed.min(1), key, Classes::MODULE, "json.del");
+    cx.keys.changed_by(removed.min(1), key, EventClasses::MODULE, "json.del");
     cx.reply.integer(removed as i64);
     Ok(())
 }
@@ -64,7 +64,7 @@ fn clear(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         let clear = |value: &mut Value| value.view().cleared().map(|empty| *value = empty);
         locations.iter().filter_map(|location| root.update(location, clear)).count()
     };
-    cx.keys.changed_by(count.min(1), key, Classes::MODULE, "json.clear");
+    cx.keys.changed_by(count.min(1), key, EventClasses::MODULE, "json.clear");
     cx.reply.integer(count as i64);
     Ok(())
 }

@@ -82,7 +82,7 @@ fn merge(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn finish(cx: &mut Cx<'_>, key: &[u8], is_written: bool, event: &str) -> HandlerResult {
-    cx.keys.changed_by(is_written.into(), key, Classes::MODULE, event);
+    cx.keys.changed_by(is_written.into(), key, EventClasses::MODULE, event);
     if is_written {
         cx.reply.ok();
     } else {
@@ -204,7 +204,7 @@ fn mset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
                 .is_some_and(|mut document| document.root_mut().set(target, &value, copies)),
             MsetTarget::Nowhere => false,
         };
-        cx.keys.changed_by(is_written.into(), key, Classes::MODULE, "json.mset");
+        cx.keys.changed_by(is_written.into(), key, EventClasses::MODULE, "json.mset");
     }
     cx.reply.ok();
     Ok(())

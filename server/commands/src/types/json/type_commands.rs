@@ -14,6 +14,6 @@ impl TypeCommands for JsonValue {
         scalars::COMMANDS,
         arrays::COMMANDS,
     ];
-    const EVENTS: Classes = Classes::MODULE;
+    const EVENTS: EventClasses = EventClasses::MODULE;
     const DIGEST_NUMBER: u32 = 5;
 }

@@ -27,7 +27,7 @@ fn push(cx: &mut Cx<'_>, args: &mut Args<'_>, end: End, creates: bool) -> Handle
     list.push_all(end, elements.clone(), limits);
     cx.reply.integer(list.len() as i64);
     drop(list);
-    cx.keys.changed_by(elements.len(), key, Classes::LIST, push_event(end));
+    cx.keys.changed_by(elements.len(), key, EventClasses::LIST, push_event(end));
     Ok(())
 }
 
@@ -82,7 +82,7 @@ fn pop(cx: &mut Cx<'_>, args: &mut Args<'_>, end: End) -> HandlerResult {
     };
     let is_empty = list.is_empty();
     drop(list);
-    cx.keys.changed_by(popped, key, Classes::LIST, pop_event(end));
+    cx.keys.changed_by(popped, key, EventClasses::LIST, pop_event(end));
     if is_empty {
         cx.keys.remove_if_empty(key);
     }
@@ -142,7 +142,7 @@ fn lmpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         cx.reply.bulk(key);
         let popped = pop_many(&mut list, end, count, limits, &mut cx.reply);
         drop(list);
-        cx.keys.changed_by(popped, key, Classes::LIST, pop_event(end));
+        cx.keys.changed_by(popped, key, EventClasses::LIST, pop_event(end));
         cx.keys.remove_if_empty(key);
         let name: &[u8] = if end == End::Head { b"LPOP" } else { b"RPOP" };
         cx.keys.rewrite(&[name, key, popped.to_string().as_bytes()]);
@@ -184,8 +184,8 @@ pub(super) fn move_element(
     };
     cx.keys.get_or_create::<ListValue>(to)?.push(to_end, &moved, limits);
     cx.reply.bulk(&moved);
-    cx.keys.event(Classes::LIST, push_event(to_end), to);
-    cx.keys.changed(from, Classes::LIST, pop_event(from_end));
+    cx.keys.event(EventClasses::LIST, push_event(to_end), to);
+    cx.keys.changed(from, EventClasses::LIST, pop_event(from_end));
     if len == 1 {
         cx.keys.remove_if_empty(from);
     }
@@ -229,7 +229,7 @@ fn lset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Err(ReplyError::INDEX_OUT_OF_RANGE);
     }
     drop(list);
-    cx.keys.changed(key, Classes::LIST, "lset");
+    cx.keys.changed(key, EventClasses::LIST, "lset");
     cx.reply.ok();
     Ok(())
 }
@@ -256,7 +256,7 @@ fn ltrim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             cx.keys.record_changes();
         }
         cx.keys.count_changes(removed as u64);
-        cx.keys.event(Classes::LIST, "ltrim", key);
+        cx.keys.event(EventClasses::LIST, "ltrim", key);
         cx.keys.remove_if_empty(key);
     }
     cx.reply.ok();
@@ -267,7 +267,7 @@ fn lrem(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, count, value) = (args.key()?, args.i64()?, args.bytes()?);
     let list = cx.keys.typed_mut::<ListValue>(key)?;
     let removed = list.map_or(0, |mut list| list.remove(count, value, &cx.settings.limits));
-    cx.keys.changed_by(removed, key, Classes::LIST, "lrem");
+    cx.keys.changed_by(removed, key, EventClasses::LIST, "lrem");
     if removed > 0 {
         cx.keys.remove_if_empty(key);
     }
@@ -292,7 +292,7 @@ fn linsert(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let is_inserted = list.insert(pivot, place, value, &cx.settings.limits);
     cx.reply.integer(if is_inserted { list.len() as i64 } else { -1 });
     drop(list);
-    cx.keys.changed_by(usize::from(is_inserted), key, Classes::LIST, "linsert");
+    cx.keys.changed_by(usize::from(is_inserted), key, EventClasses::LIST, "linsert");
     Ok(())
 }
 

@@ -69,8 +69,8 @@ impl<'a> Move<'a> {
             moved.reverse();
         }
         cx.keys.get_or_create::<ListValue>(to)?.push_all(to_end, &moved, limits);
-        cx.keys.event(Classes::LIST, push_event(to_end), to);
-        cx.keys.changed_by(moved.len(), from, Classes::LIST, pop_event(from_end));
+        cx.keys.event(EventClasses::LIST, push_event(to_end), to);
+        cx.keys.changed_by(moved.len(), from, EventClasses::LIST, pop_event(from_end));
         cx.keys.remove_if_empty(from);
         self.log(cx, &moved, is_all);
         if to_end == End::Head {

@@ -8,7 +8,7 @@ use keyspace::types::list::{ListEncoding, ListValue, Node};
 impl TypeCommands for ListValue {
     const COMMANDS: &'static [&'static [CommandSpec]] =
         &[super::COMMANDS, super::wait::COMMANDS, super::move_many::COMMANDS];
-    const EVENTS: Classes = Classes::LIST;
+    const EVENTS: EventClasses = EventClasses::LIST;
     const DIGEST_NUMBER: u32 = 1;
 
     fn debug_details(&self, limits: &Limits) -> String {

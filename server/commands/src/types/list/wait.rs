@@ -45,7 +45,7 @@ fn pop(cx: &mut Cx<'_>, args: &mut Args<'_>, end: End) -> HandlerResult {
     cx.reply.array(2);
     cx.reply.bulk(key);
     cx.reply.bulk_or_null(popped.as_deref());
-    cx.keys.changed(key, Classes::LIST, pop_event(end));
+    cx.keys.changed(key, EventClasses::LIST, pop_event(end));
     cx.keys.remove_if_empty(key);
     cx.keys.rewrite(&[name(end), key]);
     Ok(())
@@ -75,7 +75,7 @@ fn blmpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     cx.reply.bulk(key);
     let popped = pop_many(&mut list, end, count, limits, &mut cx.reply);
     drop(list);
-    cx.keys.changed_by(popped, key, Classes::LIST, pop_event(end));
+    cx.keys.changed_by(popped, key, EventClasses::LIST, pop_event(end));
     cx.keys.remove_if_empty(key);
     cx.keys.rewrite(&[name(end), key, popped.to_string().as_bytes()]);
     Ok(())

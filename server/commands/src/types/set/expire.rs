@@ -133,13 +133,13 @@ fn add(cx: &mut Cx<'_>, key: &[u8], members: Argv<'_>, expiry: Expiry) -> Result
         changes += 1;
     }
     drop(set);
-    cx.keys.changed_by(changes, key, Classes::SET, "sadd");
+    cx.keys.changed_by(changes, key, EventClasses::SET, "sadd");
     if changes > 0 {
         cx.keys.rewrite_with(&[b"SADD", key], members);
     }
     if let Expiry::At(at_ms) = expiry {
         cx.keys.note_field_expiry(key);
-        cx.keys.event(Classes::SET, "sexpire", key);
+        cx.keys.event(EventClasses::SET, "sexpire", key);
         timed::log_times::<SetValue>(cx, key, at_ms, members.len(), |at| members.get(at));
     } else if has_persisted {
         timed::log_persist::<SetValue>(cx, key, members);

@@ -33,7 +33,7 @@ fn sadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         _ => set.insert_all(&members.collect::<Vec<_>>(), limits),
     };
     drop(set);
-    cx.keys.changed_by(added, key, Classes::SET, "sadd");
+    cx.keys.changed_by(added, key, EventClasses::SET, "sadd");
     cx.reply.integer(added as i64);
     Ok(())
 }
@@ -50,7 +50,7 @@ fn remove(cx: &mut Cx<'_>, key: &[u8], members: Argv<'_>) -> Result<usize, Reply
         Some(mut set) => members.iter().filter(|member| set.remove(member)).count(),
         None => 0,
     };
-    cx.keys.changed_by(removed, key, Classes::SET, "srem");
+    cx.keys.changed_by(removed, key, EventClasses::SET, "srem");
     if removed > 0 {
         cx.keys.remove_if_empty(key);
     }
@@ -78,7 +78,7 @@ fn smove(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if at_ms.is_some() {
         cx.keys.note_field_expiry(to);
     }
-    cx.keys.changed_by(usize::from(is_new), to, Classes::SET, "sadd");
+    cx.keys.changed_by(usize::from(is_new), to, EventClasses::SET, "sadd");
     Ok(())
 }
 
@@ -148,7 +148,7 @@ fn spop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         cx.reply.null();
         return Ok(());
     };
-    cx.keys.changed(key, Classes::SET, "spop");
+    cx.keys.changed(key, EventClasses::SET, "spop");
     cx.keys.remove_if_empty(key);
     cx.keys.rewrite(&[b"SREM", key, &popped]);
     cx.reply.bulk(&popped);
@@ -170,7 +170,7 @@ fn spop_many(cx: &mut Cx<'_>, key: &[u8], count: usize) -> HandlerResult {
         set.live(now_ms).iter().for_each(|member| element(&mut cx.reply, member));
         drop(set);
         cx.keys.count_changes(len as u64 - 1);
-        cx.keys.event(Classes::SET, "spop", key);
+        cx.keys.event(EventClasses::SET, "spop", key);
         delete(cx, key);
         let word = store::lazyfree::deletion(cx.settings.lazyfree_server_del);
         cx.keys.effects().rewrite(db, &[word, key]);
@@ -178,7 +178,7 @@ fn spop_many(cx: &mut Cx<'_>, key: &[u8], count: usize) -> HandlerResult {
     }
     let popped = set.pop_many(count, now_ms, &mut rng, &cx.settings.limits);
     drop(set);
-    cx.keys.changed_by(popped.len(), key, Classes::SET, "spop");
+    cx.keys.changed_by(popped.len(), key, EventClasses::SET, "spop");
     log_members(cx, b"SREM", key, &popped);
     cx.reply.set(popped.len());
     popped.iter().for_each(|member| cx.reply.bulk(member));

@@ -10,7 +10,7 @@ use persistence::rdb::types::set::dump_members;
 impl TypeCommands for SetValue {
     const COMMANDS: &'static [&'static [CommandSpec]] =
         &[super::COMMANDS, super::algebra::COMMANDS, super::expire::COMMANDS];
-    const EVENTS: Classes = Classes::SET;
+    const EVENTS: EventClasses = EventClasses::SET;
     const DIGEST_NUMBER: u32 = 2;
 
     fn portable_payload(&self, compress: bool) -> Option<Vec<u8>> {

@@ -150,9 +150,9 @@ fn xadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let trimmed = trim.map_or(0, |trim| stream.trim(&trim));
     let threshold = options.approximate.then(|| options.exact_threshold(stream));
     reply_id(&mut cx.reply, added);
-    cx.keys.changed(key, Classes::STREAM, "xadd");
+    cx.keys.changed(key, EventClasses::STREAM, "xadd");
     if trimmed > 0 {
-        cx.keys.event(Classes::STREAM, "xtrim", key);
+        cx.keys.event(EventClasses::STREAM, "xtrim", key);
     }
     let generated_id = (!matches!(new_id, NewId::Exact(_))).then(|| added.to_string());
     log_exactly(
@@ -210,9 +210,9 @@ fn add_with_options(
     if message.is_some() {
         cx.keys.note_extended_stream(key);
     }
-    cx.keys.changed(key, Classes::STREAM, "xadd");
+    cx.keys.changed(key, EventClasses::STREAM, "xadd");
     if trimmed.count() > 0 {
-        cx.keys.event(Classes::STREAM, "xtrim", key);
+        cx.keys.event(EventClasses::STREAM, "xtrim", key);
     }
     cx.keys.effects().keep_out_of_log();
     if cx.keys.is_logged() {
@@ -298,7 +298,7 @@ fn xtrim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         let len = stream.len();
         cx.reply.integer(trimmed.count() as i64);
         if trimmed.count() > 0 {
-            cx.keys.changed_by(trimmed.count() as usize, key, Classes::STREAM, "xtrim");
+            cx.keys.changed_by(trimmed.count() as usize, key, EventClasses::STREAM, "xtrim");
         } else {
             // Only pending references to already deleted entries changed. As with XACK, this triggers neither WATCH nor
             // an event.
@@ -311,7 +311,7 @@ fn xtrim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let trimmed = stream.trim(&trim);
     let threshold = options.approximate.then(|| options.exact_threshold(stream));
     cx.reply.integer(trimmed as i64);
-    cx.keys.changed_by(trimmed as usize, key, Classes::STREAM, "xtrim");
+    cx.keys.changed_by(trimmed as usize, key, EventClasses::STREAM, "xtrim");
     if trimmed > 0 {
         let replacements = [
             (options.threshold_at - 1, threshold.as_ref().map(|_| "=")),
@@ -351,7 +351,7 @@ fn xsetid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     // No entry has changed, so WATCH does not notice this.
     cx.keys.changed_quietly(1);
-    cx.keys.event(Classes::STREAM, "xsetid", key);
+    cx.keys.event(EventClasses::STREAM, "xsetid", key);
     cx.reply.ok();
     Ok(())
 }

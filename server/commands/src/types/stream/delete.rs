@@ -83,7 +83,7 @@ impl Deletion {
             cx.keys.changed_quietly(changes);
         } else {
             log::with_ids(cx, &[b"XDEL", key], &self.deleted);
-            cx.keys.changed_by(changes, key, Classes::STREAM, "xdel");
+            cx.keys.changed_by(changes, key, EventClasses::STREAM, "xdel");
         }
         Ok(())
     }
@@ -95,7 +95,7 @@ fn xdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         Some(stream) => stream.delete_all(&ids(args)?),
         None => 0,
     };
-    cx.keys.changed_by(deleted, key, Classes::STREAM, "xdel");
+    cx.keys.changed_by(deleted, key, EventClasses::STREAM, "xdel");
     cx.reply.integer(deleted as i64);
     Ok(())
 }

@@ -43,7 +43,7 @@ impl Options {
 fn report_change(cx: &mut Cx<'_>, key: &[u8], has_changed: bool, event: &str) {
     cx.keys.changed_quietly(usize::from(has_changed));
     if has_changed {
-        cx.keys.event(Classes::STREAM, event, key);
+        cx.keys.event(EventClasses::STREAM, event, key);
     }
 }
 
@@ -101,7 +101,7 @@ fn xgroup_create(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     limit_entries_read(cx, args, key, name)?;
     if is_new {
-        cx.keys.changed(key, Classes::STREAM, "xgroup-create");
+        cx.keys.changed(key, EventClasses::STREAM, "xgroup-create");
     } else {
         report_change(cx, key, true, "xgroup-create");
     }

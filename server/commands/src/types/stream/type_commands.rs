@@ -17,7 +17,7 @@ impl TypeCommands for StreamValue {
         super::read::COMMANDS,
         super::release::COMMANDS,
     ];
-    const EVENTS: Classes = Classes::STREAM;
+    const EVENTS: EventClasses = EventClasses::STREAM;
     const DIGEST_NUMBER: u32 = 6;
 
     fn log_restored(cx: &mut Cx<'_>, key: &[u8]) {

@@ -143,7 +143,7 @@ fn bitconvert(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         Some(_) => return Err(ReplyError::WRONG_TYPE),
         None => {
             cx.keys.insert(key, NewValue::Str(b""), None);
-            cx.keys.changed(key, Classes::STRING, "set");
+            cx.keys.changed(key, EventClasses::STRING, "set");
             cx.keys.rewrite(&[b"SET", key, b""]);
         }
     }
@@ -186,7 +186,7 @@ fn store(cx: &mut Cx<'_>, args: &mut Args<'_>, is_portable: bool) -> HandlerResu
         crate::common::delete(cx, target);
     } else {
         cx.keys.insert(target, NewValue::made(&mut result), None);
-        cx.keys.changed(target, Classes::STRING, "set");
+        cx.keys.changed(target, EventClasses::STRING, "set");
     }
     cx.reply.integer(len as i64);
     Ok(())

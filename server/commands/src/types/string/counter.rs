@@ -19,7 +19,7 @@ fn add(cx: &mut Cx<'_>, key: &[u8], delta: i64) -> HandlerResult {
         Some(mut entry) => entry.set_value(NewValue::Int(new)),
         None => cx.keys.insert(key, NewValue::Int(new), None),
     }
-    cx.keys.changed(key, Classes::STRING, "incrby");
+    cx.keys.changed(key, EventClasses::STRING, "incrby");
     cx.reply.integer(new);
     Ok(())
 }
@@ -56,7 +56,7 @@ fn incrbyfloat(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         Some(mut entry) => entry.set_value(NewValue::Plain(&text)),
         None => cx.keys.insert(key, NewValue::Plain(&text), None),
     }
-    cx.keys.changed(key, Classes::STRING, "incrbyfloat");
+    cx.keys.changed(key, EventClasses::STRING, "incrbyfloat");
     // Log the result, because floating-point arithmetic may differ between machines.
     cx.keys.rewrite(&[b"SET", key, &text, b"KEEPTTL"]);
     cx.reply.bulk(&text);

@@ -50,7 +50,7 @@ fn pfadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             added
         }
     };
-    cx.keys.changed_by(changes, key, Classes::STRING, "pfadd");
+    cx.keys.changed_by(changes, key, EventClasses::STRING, "pfadd");
     if let Some(added) = corrupt_at {
         // The earlier elements stay, as in Redis. So replicas and the AOF need them, too.
         if changes > 0 {
@@ -146,7 +146,7 @@ fn pfmerge(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             insert(cx, target, hll);
         }
     }
-    cx.keys.changed(target, Classes::STRING, "pfadd");
+    cx.keys.changed(target, EventClasses::STRING, "pfadd");
     cx.reply.ok();
     Ok(())
 }

@@ -228,10 +228,10 @@ fn add<N: Number>(cx: &mut Cx<'_>, key: &[u8], increment: N, options: &Options<'
         return Ok(());
     }
     new.store(cx, key, expiry);
-    cx.keys.changed(key, Classes::STRING, N::EVENT);
+    cx.keys.changed(key, EventClasses::STRING, N::EVENT);
     match expiry {
-        Expiry::At(_) => cx.keys.event(Classes::GENERIC, "expire", key),
-        Expiry::Remove if had_expiry => cx.keys.event(Classes::GENERIC, "persist", key),
+        Expiry::At(_) => cx.keys.event(EventClasses::GENERIC, "expire", key),
+        Expiry::Remove if had_expiry => cx.keys.event(EventClasses::GENERIC, "persist", key),
         Expiry::Remove | Expiry::Keep => {}
     }
     Ok(())

@@ -219,7 +219,7 @@ fn set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn store(cx: &mut Cx<'_>, key: &[u8], value: &[u8], at_ms: Option<i64>) {
     cx.keys.insert(key, NewValue::Str(value), at_ms);
-    cx.keys.changed(key, Classes::STRING, "set");
+    cx.keys.changed(key, EventClasses::STRING, "set");
 }
 
 fn setnx(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -236,7 +236,7 @@ fn set_expiring(cx: &mut Cx<'_>, args: &mut Args<'_>, unit: ExpiryUnit) -> Handl
     let (key, text, value) = (args.key()?, args.bytes()?, args.bytes()?);
     let at_ms = unit.at_ms(text, cx)?;
     store(cx, key, value, Some(at_ms));
-    cx.keys.event(Classes::GENERIC, "expire", key);
+    cx.keys.event(EventClasses::GENERIC, "expire", key);
     log_set(cx, key, value, Expiry::At(at_ms));
     cx.reply.ok();
     Ok(())
@@ -264,7 +264,7 @@ fn getdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if reply_value(cx, key)? {
         cx.keys.remove(key);
         cx.keys.effects().rewrite(cx.session.db(), &[b"DEL", key]);
-        cx.keys.changed(key, Classes::GENERIC, "del");
+        cx.keys.changed(key, EventClasses::GENERIC, "del");
     }
     Ok(())
 }
@@ -291,14 +291,14 @@ fn getex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             if cx.keys.peek(key).and_then(Entry::expire_at_ms).is_some() {
                 cx.keys.set_expire(key, None);
                 cx.keys.effects().rewrite(db, &[b"PERSIST", key]);
-                cx.keys.changed(key, Classes::GENERIC, "persist");
+                cx.keys.changed(key, EventClasses::GENERIC, "persist");
             }
         }
         Expiry::At(at_ms) if is_past(cx, at_ms) => expire_now(cx, key),
         Expiry::At(at_ms) => {
             cx.keys.set_expire(key, Some(at_ms));
             cx.keys.effects().rewrite(db, &[b"PEXPIREAT", key, at_ms.to_string().as_bytes()]);
-            cx.keys.changed(key, Classes::GENERIC, "expire");
+            cx.keys.changed(key, EventClasses::GENERIC, "expire");
         }
     }
     Ok(())

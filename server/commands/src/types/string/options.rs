@@ -92,9 +92,9 @@ pub(super) fn set_with_options(
         return Ok(());
     }
     insert(cx, key, NewValue::Str(value), expiry);
-    cx.keys.changed(key, Classes::STRING, "set");
+    cx.keys.changed(key, EventClasses::STRING, "set");
     if let Expiry::At(_) = expiry {
-        cx.keys.event(Classes::GENERIC, "expire", key);
+        cx.keys.event(EventClasses::GENERIC, "expire", key);
     }
     let is_logged_as_sent = match o.expiry {
         ExpiryOption::Time(unit, _) => unit == ExpiryUnit::PxAt,
@@ -191,11 +191,11 @@ fn publish_set(cx: &mut Cx<'_>, key: &[u8], expiry: Expiry) {
     let expires = matches!(expiry, Expiry::At(_));
     let identity = cx.settings.identity;
     if expires && identity == Identity::Redis {
-        cx.keys.event(Classes::GENERIC, "expire", key);
+        cx.keys.event(EventClasses::GENERIC, "expire", key);
     }
-    cx.keys.changed(key, Classes::STRING, "set");
+    cx.keys.changed(key, EventClasses::STRING, "set");
     if expires && identity == Identity::Valkey {
-        cx.keys.event(Classes::GENERIC, "expire", key);
+        cx.keys.event(EventClasses::GENERIC, "expire", key);
     }
 }
 

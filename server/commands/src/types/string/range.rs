@@ -25,7 +25,7 @@ fn append(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     } else {
         cx.keys.insert(key, NewValue::Str(more), None);
     }
-    cx.keys.changed(key, Classes::STRING, "append");
+    cx.keys.changed(key, EventClasses::STRING, "append");
     cx.reply.integer((len + more.len()) as i64);
     Ok(())
 }
@@ -57,7 +57,7 @@ fn setrange(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         bytes[offset..].copy_from_slice(patch);
         cx.keys.insert(key, NewValue::made(&mut bytes), None);
     }
-    cx.keys.changed(key, Classes::STRING, "setrange");
+    cx.keys.changed(key, EventClasses::STRING, "setrange");
     cx.reply.integer(len.max(end) as i64);
     Ok(())
 }

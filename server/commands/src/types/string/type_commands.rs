@@ -17,6 +17,6 @@ impl TypeCommands for StringValue {
         super::options::COMMANDS,
         super::range::COMMANDS,
     ];
-    const EVENTS: Classes = Classes::STRING;
+    const EVENTS: EventClasses = EventClasses::STRING;
     const DIGEST_NUMBER: u32 = 0;
 }

@@ -124,7 +124,7 @@ pub(crate) fn add(
     }
     drop(zset);
     let event = if options.incr { "zincr" } else { "zadd" };
-    cx.keys.changed_by(added + updated, key, Classes::ZSET, event);
+    cx.keys.changed_by(added + updated, key, EventClasses::ZSET, event);
     outcome?;
     match (options.incr, last) {
         (true, AddOutcome::Skipped) => cx.reply.null(),
@@ -145,7 +145,7 @@ fn zrem(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         Some(mut zset) => args.rest().filter(|member| zset.remove(member).is_some()).count(),
         None => 0,
     };
-    cx.keys.changed_by(removed, key, Classes::ZSET, "zrem");
+    cx.keys.changed_by(removed, key, EventClasses::ZSET, "zrem");
     if removed > 0 {
         cx.keys.remove_if_empty(key);
     }

@@ -42,7 +42,7 @@ fn move_members(
     // A command can name a member twice.
     chosen.retain(|(member, _)| source.remove(member).is_some());
     drop(source);
-    cx.keys.changed_by(chosen.len(), from, Classes::ZSET, "zrem");
+    cx.keys.changed_by(chosen.len(), from, EventClasses::ZSET, "zrem");
     cx.keys.remove_if_empty(from);
     let mut target = cx.keys.get_or_create::<ZSetValue>(to)?;
     cx.reply.array(chosen.len());
@@ -53,7 +53,7 @@ fn move_members(
         score(&mut cx.reply, *value);
     }
     drop(target);
-    cx.keys.changed_by(chosen.len(), to, Classes::ZSET, "zadd");
+    cx.keys.changed_by(chosen.len(), to, EventClasses::ZSET, "zadd");
     if cx.keys.is_logged() {
         log(cx, (from, to), &chosen);
     }

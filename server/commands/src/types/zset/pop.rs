@@ -75,7 +75,7 @@ fn pop(cx: &mut Cx<'_>, args: &mut Args<'_>, end: End) -> HandlerResult {
     cx.reply.array(if nested { popped } else { 2 * popped });
     pop_many(&mut zset, end, popped, nested, &mut cx.reply);
     drop(zset);
-    cx.keys.changed_by(popped, key, Classes::ZSET, end.event());
+    cx.keys.changed_by(popped, key, EventClasses::ZSET, end.event());
     cx.keys.remove_if_empty(key);
     Ok(())
 }
@@ -111,7 +111,7 @@ fn zmpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         cx.reply.array(popped);
         pop_many(&mut zset, end, popped, true, &mut cx.reply);
         drop(zset);
-        cx.keys.changed_by(popped, key, Classes::ZSET, end.event());
+        cx.keys.changed_by(popped, key, EventClasses::ZSET, end.event());
         cx.keys.remove_if_empty(key);
         cx.keys.rewrite(&[end.command(), key, popped.to_string().as_bytes()]);
         return Ok(());
@@ -148,7 +148,7 @@ fn pop_or_wait(
         }
         pop_many(&mut zset, end, popped, count.is_some(), &mut cx.reply);
         drop(zset);
-        cx.keys.changed_by(popped, key, Classes::ZSET, end.event());
+        cx.keys.changed_by(popped, key, EventClasses::ZSET, end.event());
         cx.keys.remove_if_empty(key);
         // Replicas and the AOF receive ZPOPMIN or ZPOPMAX, which do not block.
         let popped = popped.to_string();

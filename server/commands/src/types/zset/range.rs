@@ -243,7 +243,7 @@ fn remove(cx: &mut Cx<'_>, args: &mut Args<'_>, by: RangeKind, event: &str) -> H
         }
         None => 0,
     };
-    cx.keys.changed_by(removed, key, Classes::ZSET, event);
+    cx.keys.changed_by(removed, key, EventClasses::ZSET, event);
     if removed > 0 {
         cx.keys.remove_if_empty(key);
     }

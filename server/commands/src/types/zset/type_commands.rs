@@ -14,6 +14,6 @@ impl TypeCommands for ZSetValue {
         super::geo::COMMANDS,
         super::geo::search::COMMANDS,
     ];
-    const EVENTS: Classes = Classes::ZSET;
+    const EVENTS: EventClasses = EventClasses::ZSET;
     const DIGEST_NUMBER: u32 = 3;
 }

@@ -19,7 +19,7 @@ const NOT_AT_ROOT: ReplyError = ReplyError::of_state("SYNTAXERR A new Valkey key
 const PORTABLE: Mark = Mark { rules: Rules::Valkey, is_portable: true };
 /// Valkey publishes JSON events in the generic class, and Redis in the module class. Balas notifies subscribers of
 /// either.
-const EVENTS: Classes = Classes::GENERIC.union(Classes::MODULE);
+const EVENTS: EventClasses = EventClasses::GENERIC.union(EventClasses::MODULE);
 
 /// What a write does to its key.
 enum Change {
