@@ -32,7 +32,7 @@ use crate::prefetch::{Address, prefetch};
 use crate::table::{Item, POSITION_BITS, Table};
 use crate::types::listpack::Element;
 use crate::types::string::StringValue;
-use lock_order::{Held, Level};
+use lock_order::{HeldLock, Level};
 
 /// All databases of a node.
 pub struct Keyspace {
@@ -353,7 +353,7 @@ impl Db {
     fn guard<'a>(&'a self, slot: Slot, data: MutexGuard<'a, SlotData>) -> SlotGuard<'a> {
         let (keys, expires) = (data.len() as u32, data.expires() as u32);
         let has_indexed_keys = data.has_indexed_keys();
-        SlotGuard { keys, expires, has_indexed_keys, data, slot, db: self, _held: Held::new(Level::Slot) }
+        SlotGuard { keys, expires, has_indexed_keys, data, slot, db: self, _held: HeldLock::new(Level::Slot) }
     }
 
     /// Like [`Db::lock`], but returns `None` if the slot is locked.
@@ -543,7 +543,7 @@ pub struct SlotGuard<'a> {
     keys: u32,
     expires: u32,
     has_indexed_keys: bool,
-    _held: Held,
+    _held: HeldLock,
 }
 
 impl SlotGuard<'_> {
@@ -651,7 +651,7 @@ mod tests;
 #[cfg(all(test, debug_assertions))]
 mod lock_order_tests {
     use crate::Keyspace;
-    use lock_order::{Held, Level, before_waiting};
+    use lock_order::{HeldLock, Level, before_waiting};
     use protocol::Slot;
 
     #[test]
@@ -666,7 +666,7 @@ mod lock_order_tests {
     #[should_panic(expected = "level Slot while it holds Some(Part)")]
     fn a_thread_with_the_lock_of_a_part_does_not_wait_for_a_slot() {
         let keyspace = Keyspace::new(1);
-        let _part = Held::new(Level::Part);
+        let _part = HeldLock::new(Level::Part);
         let _slot = keyspace.dbs()[0].lock(Slot::of(b"key"));
     }
 }

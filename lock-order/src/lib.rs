@@ -1,7 +1,7 @@
 //! Checks the order in which a thread takes locks. A violation panics immediately, even if it would not deadlock in
 //! this run. The checks are compiled out without debug assertions.
 //!
-//! [`Level`] defines the order. Call [`before_waiting`] before blocking on a lock, and keep a [`Held`] while holding
+//! [`Level`] defines the order. Call [`before_waiting`] before blocking on a lock, and keep a [`HeldLock`] while holding
 //! it.
 
 use std::cell::Cell;
@@ -38,19 +38,19 @@ pub fn before_waiting(level: Level) {
 }
 
 /// A token that records, until dropped, that this thread holds a lock.
-pub struct Held {
+pub struct HeldLock {
     #[cfg(debug_assertions)]
     level: Level,
     on_this_thread: PhantomData<std::sync::MutexGuard<'static, ()>>,
 }
 
-impl Held {
+impl HeldLock {
     #[inline]
-    pub fn new(level: Level) -> Held {
+    pub fn new(level: Level) -> HeldLock {
         if cfg!(debug_assertions) {
             HELD.with(|held| held[level as usize].update(|count| count + 1));
         }
-        Held {
+        HeldLock {
             #[cfg(debug_assertions)]
             level,
             on_this_thread: PhantomData,
@@ -59,7 +59,7 @@ impl Held {
 }
 
 #[cfg(debug_assertions)]
-impl Drop for Held {
+impl Drop for HeldLock {
     fn drop(&mut self) {
         HELD.with(|held| held[self.level as usize].update(|count| count - 1));
     }
@@ -83,7 +83,7 @@ mod tests {
         for _ in 0..2 {
             let _held = LEVELS.map(|level| {
                 before_waiting(level);
-                Held::new(level)
+                HeldLock::new(level)
             });
             before_waiting(Level::Part);
             apart(|| before_waiting(Level::Gate));
@@ -93,7 +93,7 @@ mod tests {
     #[test]
     #[should_panic(expected = "level Gate while it holds Some(Gate)")]
     fn the_gate_is_entered_once() {
-        let _gate = Held::new(Level::Gate);
+        let _gate = HeldLock::new(Level::Gate);
         before_waiting(Level::Gate);
     }
 }

@@ -11,7 +11,7 @@ use crate::socket::{BusSocket, SocketAddrs};
 use cluster_bus::wire::{raw_sender, raw_type};
 use cluster_bus::{Action, Event, LinkId, NodeId, NodeIp};
 use config::Settings;
-use lock_order::{Held, Level};
+use lock_order::{HeldLock, Level};
 use os::{clock, log};
 use std::collections::HashMap;
 use std::fmt::Display;
@@ -89,7 +89,7 @@ pub fn run(
 ) -> io::Result<()> {
     // The bus thread must never wait for the gate (the IO threads' locks). Marking it as held makes the lock order
     // check catch any attempt.
-    let _no_gate = Held::new(Level::Gate);
+    let _no_gate = HeldLock::new(Level::Gate);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     // The loop is spawned as a task, because tokio polls the sockets each time before it resumes the future of `block_on`.
     runtime.block_on(runtime.spawn(async move { Bus::new(&cluster)?.serve(listeners, hold).await }))?

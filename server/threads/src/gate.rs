@@ -16,7 +16,7 @@
 //! `tests/models` checks all thread interleavings of this file with loom.
 
 use crate::ordered::OrderedGuard;
-use crate::sync::{AtomicUsize, Held, Level, Mutex, MutexGuard, Ordering, before_waiting, sleep};
+use crate::sync::{AtomicUsize, HeldLock, Level, Mutex, MutexGuard, Ordering, before_waiting, sleep};
 use crossbeam_utils::CachePadded;
 use std::marker::PhantomData;
 use std::time::Duration;
@@ -127,7 +127,7 @@ impl<S: Default> Gate<S> {
         let cells = self.cells[..self.threads()].iter();
         let threads =
             cells.map(|cell| tries().find_map(|_| cell.try_lock_for(LOCK_TIMEOUT))).collect::<Option<_>>()?;
-        Some(Exclusive { threads, _exclusive: exclusive, _held: Held::new(Level::Gate) })
+        Some(Exclusive { threads, _exclusive: exclusive, _held: HeldLock::new(Level::Gate) })
     }
 }
 
@@ -135,7 +135,7 @@ impl<S: Default> Gate<S> {
 pub struct Exclusive<'a, S> {
     pub threads: Vec<MutexGuard<'a, S>>,
     _exclusive: MutexGuard<'a, ()>,
-    _held: Held,
+    _held: HeldLock,
 }
 
 impl<S> Exclusive<'_, S> {

@@ -1,6 +1,6 @@
 //! Locks whose order is checked in builds with debug assertions. See `lock_order`.
 
-use crate::sync::{Condvar, Held, Level, Mutex, MutexGuard, before_waiting};
+use crate::sync::{Condvar, HeldLock, Level, Mutex, MutexGuard, before_waiting};
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ impl<T> ComponentMutex<T> {
 
     #[inline]
     pub fn try_lock(&self) -> Option<OrderedGuard<'_, T>> {
-        Some(OrderedGuard { guard: self.0.try_lock()?, _held: Held::new(Level::Part) })
+        Some(OrderedGuard { guard: self.0.try_lock()?, _held: HeldLock::new(Level::Part) })
     }
 
     pub fn is_locked(&self) -> bool {
@@ -32,7 +32,7 @@ impl<T> ComponentMutex<T> {
 /// A mutex guard that takes part in lock order checking.
 pub struct OrderedGuard<'a, T> {
     guard: MutexGuard<'a, T>,
-    _held: Held,
+    _held: HeldLock,
 }
 
 impl<'a, T> OrderedGuard<'a, T> {
@@ -41,13 +41,13 @@ impl<'a, T> OrderedGuard<'a, T> {
     #[track_caller]
     pub fn new(level: Level, mutex: &'a Mutex<T>) -> OrderedGuard<'a, T> {
         before_waiting(level);
-        OrderedGuard { guard: mutex.lock(), _held: Held::new(level) }
+        OrderedGuard { guard: mutex.lock(), _held: HeldLock::new(level) }
     }
 
     /// Like [`OrderedGuard::new`], but gives up after `patience`.
     pub(crate) fn try_for(level: Level, mutex: &'a Mutex<T>, patience: Duration) -> Option<OrderedGuard<'a, T>> {
         before_waiting(level);
-        Some(OrderedGuard { guard: mutex.try_lock_for(patience)?, _held: Held::new(level) })
+        Some(OrderedGuard { guard: mutex.try_lock_for(patience)?, _held: HeldLock::new(level) })
     }
 
     /// Releases the lock until `condition` is notified.

@@ -40,11 +40,11 @@ pub enum Level {
     Part,
 }
 
-pub struct Held;
+pub struct HeldLock;
 
-impl Held {
-    pub fn new(_: Level) -> Held {
-        Held
+impl HeldLock {
+    pub fn new(_: Level) -> HeldLock {
+        HeldLock
     }
 }
 
