@@ -29,7 +29,7 @@ pub const RUNNING_SEAL: &str = "#balas-at:";
 pub const FINAL_SEAL: &str = "#balas-repl:";
 
 /// A position in an AOF: a file's index in load order, and an offset in that file.
-pub type Place = (usize, u64);
+pub type AofPosition = (usize, u64);
 
 /// Evidence of who wrote a base, apart from its contents.
 #[derive(Clone, Copy, Debug)]
@@ -44,7 +44,7 @@ pub struct Hints {
 
 /// What an AOF's base reveals about the server that wrote the AOF.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Base {
+pub struct BaseOrigin {
     /// The server that wrote the commands, if the AOF has no boundaries.
     pub writer: Writer,
     /// Balas must mark its own JSON writes in this AOF.
@@ -54,15 +54,15 @@ pub struct Base {
 }
 
 /// A base that consists of commands.
-impl Default for Base {
-    fn default() -> Base {
-        Base { writer: Writer::Unknown, needs_marks: true, may_be_balas: true }
+impl Default for BaseOrigin {
+    fn default() -> BaseOrigin {
+        BaseOrigin { writer: Writer::Unknown, needs_marks: true, may_be_balas: true }
     }
 }
 
-impl Base {
+impl BaseOrigin {
     /// Reads the AUX fields at the beginning of an RDB base.
-    pub fn of_rdb(reader: &mut Reader<'_>, hints: Hints) -> Base {
+    pub fn of_rdb(reader: &mut Reader<'_>, hints: Hints) -> BaseOrigin {
         let mut fields = Vec::new();
         let is_empty = loop {
             match reader.next() {
@@ -80,7 +80,7 @@ impl Base {
         // Valkey reuses the snapshot from a full sync as its base. Such a base identifies the master, not the server
         // that logged the tail.
         if field("aof-base") == Some(b"0") && !is_valkey {
-            return Base::default();
+            return BaseOrigin::default();
         }
         let is_written_as_base = field("aof-base") == Some(b"1");
         // Stock servers write no replication ID to a base.
@@ -98,13 +98,13 @@ impl Base {
             (false, true) => Writer::Valkey,
             (false, false) => writer_of_redis(producer),
         };
-        Base { writer, needs_marks: is_valkey || !is_balas, may_be_balas }
+        BaseOrigin { writer, needs_marks: is_valkey || !is_balas, may_be_balas }
     }
 
     /// Infers the writer from the root path of a JSON.SET in a command-format base. Valkey writes `.`, and Balas writes
     /// `$`.
-    pub fn of_commands(root: &[u8]) -> Base {
-        Base { writer: if root == b"." { Writer::Valkey } else { Writer::Balas }, ..Base::default() }
+    pub fn of_commands(root: &[u8]) -> BaseOrigin {
+        BaseOrigin { writer: if root == b"." { Writer::Valkey } else { Writer::Balas }, ..BaseOrigin::default() }
     }
 }
 
@@ -149,7 +149,7 @@ impl Attempt {
 #[derive(Default)]
 pub struct Boundaries {
     /// The end position of each run of commands, and the run's semantics. Adjacent runs have different semantics.
-    ends: Vec<(Place, Rules)>,
+    ends: Vec<(AofPosition, Rules)>,
     /// Whether the last boundary is a shutdown seal from a release that did not mark JSON writes.
     is_last_unsigned: bool,
     /// Whether any boundary comes from a release that marks JSON writes.
@@ -158,7 +158,7 @@ pub struct Boundaries {
 
 impl Boundaries {
     /// Adds an annotation at `place`, if it is a boundary.
-    pub fn add(&mut self, place: Place, line: &[u8]) {
+    pub fn add(&mut self, place: AofPosition, line: &[u8]) {
         let text = str::from_utf8(line).unwrap_or_default().trim_end();
         let is_short_seal = text.len() == 9 && text.bytes().skip(1).all(|byte| byte.is_ascii_hexdigit());
         let rules = match text.strip_prefix(NOTE) {
@@ -177,7 +177,7 @@ impl Boundaries {
 
     /// Adds the boundaries in `source`, which begins at offset `start` of `file`. Stops at corrupt data, which the
     /// loader will report.
-    pub fn search(&mut self, source: impl Read, (file, start): Place) {
+    pub fn search(&mut self, source: impl Read, (file, start): AofPosition) {
         let mut reader = AofReader::new(source, start);
         loop {
             let offset = reader.offset();
@@ -190,12 +190,12 @@ impl Boundaries {
     }
 
     /// Returns the rules of a command before the last boundary, and `None` for the tail.
-    pub fn rules_at(&self, place: Place) -> Option<Rules> {
+    pub fn rules_at(&self, place: AofPosition) -> Option<Rules> {
         self.ends.get(self.ends.partition_point(|(end, _)| *end < place)).map(|(_, rules)| *rules)
     }
 
     /// Returns the ways to replay the tail, starting with the most likely one.
-    pub fn attempts(&self, base: Base) -> Vec<Attempt> {
+    pub fn attempts(&self, base: BaseOrigin) -> Vec<Attempt> {
         match self.writer_of_tail(base) {
             Writer::Balas => vec![Attempt::Certain(Writer::Balas)],
             Writer::Valkey => vec![Attempt::Strict(Writer::Valkey), Attempt::Strict(Writer::Unknown)],
@@ -209,7 +209,7 @@ impl Boundaries {
         }
     }
 
-    fn writer_of_tail(&self, base: Base) -> Writer {
+    fn writer_of_tail(&self, base: BaseOrigin) -> Writer {
         match self.ends.last() {
             None => base.writer,
             Some(_) if self.is_last_unsigned || !base.needs_marks => Writer::Balas,

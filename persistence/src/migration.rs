@@ -6,7 +6,7 @@ use keyspace::{Entry, ValueRef};
 use protocol::reply::command_len;
 
 use crate::aof::commands::command;
-use crate::pieces::Pieces;
+use crate::pieces::StreamingBuffer;
 use crate::rdb::{Dialect, Features, Fork, depends_on_reader, dump_as};
 use crate::rebuild;
 
@@ -67,7 +67,7 @@ fn entry(out: &mut Vec<u8>, entry: &Entry) {
 }
 
 /// Like [`entries`], for a large value whose slot is no longer locked.
-pub fn parts_in_pieces(out: &mut Pieces<'_, '_>, key: &[u8], expire_at_ms: Option<i64>, value: ValueRef<'_>) {
+pub fn parts_in_pieces(out: &mut StreamingBuffer<'_, '_>, key: &[u8], expire_at_ms: Option<i64>, value: ValueRef<'_>) {
     let bytes = match value {
         ValueRef::String(string) if string.len() > STRING_PIECE_BYTES => string.to_bytes(),
         _ => return rebuild::parts_in_pieces(out, key, expire_at_ms, value),
@@ -75,7 +75,7 @@ pub fn parts_in_pieces(out: &mut Pieces<'_, '_>, key: &[u8], expire_at_ms: Optio
     // The last piece is sent first, so that the string is allocated once.
     for (index, piece) in bytes.chunks(STRING_PIECE_BYTES).enumerate().rev() {
         command(out, &[b"SETRANGE", key, (index * STRING_PIECE_BYTES).to_string().as_bytes(), piece]);
-        out.pass_on();
+        out.flush_if_full();
     }
     if let Some(at_ms) = expire_at_ms {
         command(out, &[b"PEXPIREAT", key, at_ms.to_string().as_bytes()]);

@@ -1,4 +1,4 @@
-//! `Pieces`: an output buffer that can be flushed while a value is being encoded, so that a large value's encoding is
+//! `StreamingBuffer`: an output buffer that can be flushed while a value is being encoded, so that a large value's encoding is
 //! never fully in memory.
 
 use std::ops::{Deref, DerefMut};
@@ -10,25 +10,25 @@ const PIECE_BYTES: usize = 64 * 1024;
 pub type TakePiece<'a> = dyn FnMut(&mut Vec<u8>) + 'a;
 
 /// A buffer to which values are appended.
-pub struct Pieces<'b, 't> {
+pub struct StreamingBuffer<'b, 't> {
     bytes: &'b mut Vec<u8>,
     take: Option<&'t mut TakePiece<'t>>,
 }
 
-impl<'b, 't> Pieces<'b, 't> {
+impl<'b, 't> StreamingBuffer<'b, 't> {
     /// Calls `take` whenever there are enough bytes for a piece. The rest stays in `bytes`.
     pub fn new(bytes: &'b mut Vec<u8>, take: &'t mut TakePiece<'t>) -> Self {
-        Pieces { bytes, take: Some(take) }
+        StreamingBuffer { bytes, take: Some(take) }
     }
 
     /// Keeps all bytes in `bytes`.
     pub fn whole(bytes: &'b mut Vec<u8>) -> Self {
-        Pieces { bytes, take: None }
+        StreamingBuffer { bytes, take: None }
     }
 
     /// Flushes the buffer if it holds a full piece. Encoders must call this regularly, between elements.
     #[inline]
-    pub fn pass_on(&mut self) {
+    pub fn flush_if_full(&mut self) {
         if self.bytes.len() >= PIECE_BYTES
             && let Some(take) = &mut self.take
         {
@@ -47,12 +47,12 @@ impl<'b, 't> Pieces<'b, 't> {
     pub fn extend_in_pieces(&mut self, bytes: &[u8]) {
         for piece in bytes.chunks(PIECE_BYTES) {
             self.bytes.extend_from_slice(piece);
-            self.pass_on();
+            self.flush_if_full();
         }
     }
 }
 
-impl Deref for Pieces<'_, '_> {
+impl Deref for StreamingBuffer<'_, '_> {
     type Target = Vec<u8>;
 
     fn deref(&self) -> &Vec<u8> {
@@ -60,7 +60,7 @@ impl Deref for Pieces<'_, '_> {
     }
 }
 
-impl DerefMut for Pieces<'_, '_> {
+impl DerefMut for StreamingBuffer<'_, '_> {
     fn deref_mut(&mut self) -> &mut Vec<u8> {
         self.bytes
     }

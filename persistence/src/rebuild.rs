@@ -8,14 +8,14 @@ use keyspace::{Entry, Object, ValueRef, with_value};
 use protocol::request::{Limits, Progress, Step};
 
 use crate::aof::commands::command;
-use crate::pieces::Pieces;
+use crate::pieces::StreamingBuffer;
 use crate::rdb::types::stream::rebuild::StreamRebuild;
 use crate::rdb::types::{Codec, string};
-use crate::rdb::{Body, RawKey, RdbError, Value};
+use crate::rdb::{ValueBody, RawKey, RdbError, Value};
 
 /// Appends the commands that create an entry.
 pub fn entry(out: &mut Vec<u8>, entry: &Entry) {
-    parts_in_pieces(&mut Pieces::whole(out), entry.key(), entry.expire_at_ms(), entry.value());
+    parts_in_pieces(&mut StreamingBuffer::whole(out), entry.key(), entry.expire_at_ms(), entry.value());
 }
 
 /// Generates the commands that recreate a large collection or stream, and passes them to `send` in batches, each with
@@ -28,7 +28,7 @@ pub fn raw_parts<R: Read, E: From<RdbError>>(
     mut send: impl FnMut(&[u8], usize) -> Result<(), E>,
 ) -> Result<usize, E> {
     let (mut items, mut tail) = (raw.range.clone(), (0, None));
-    if let Body::Stream { tail_at } = raw.body {
+    if let ValueBody::Stream { tail_at } = raw.body {
         let mut bytes = Vec::new();
         open(tail_at..items.end)
             .read_to_end(&mut bytes)
@@ -56,7 +56,7 @@ pub fn raw_parts<R: Read, E: From<RdbError>>(
     })?;
     if let Some(stream) = stream {
         let mut out = Vec::new();
-        stream.finish(&mut Pieces::whole(&mut out));
+        stream.finish(&mut StreamingBuffer::whole(&mut out));
         send(out)?;
     }
     Ok(elements)
@@ -80,7 +80,7 @@ fn raw_part(
     at_ms: i64,
 ) -> usize {
     if let (Some(stream), Value::Object(Object::Stream(entries))) = (stream, &part) {
-        stream.entries(&mut Pieces::whole(out), entries);
+        stream.entries(&mut StreamingBuffer::whole(out), entries);
         return entries.marks().len as usize;
     }
     let made = part.into_entry(key, None);
@@ -90,7 +90,7 @@ fn raw_part(
 }
 
 /// Like [`entry`], for the parts of a large entry whose slot is no longer locked.
-pub fn parts_in_pieces(out: &mut Pieces<'_, '_>, key: &[u8], expire_at_ms: Option<i64>, value: ValueRef<'_>) {
+pub fn parts_in_pieces(out: &mut StreamingBuffer<'_, '_>, key: &[u8], expire_at_ms: Option<i64>, value: ValueRef<'_>) {
     match value {
         ValueRef::Int(n) => string::rebuild(out, key, n.to_string().as_bytes()),
         ValueRef::String(value) => string::rebuild(out, key, &value.to_bytes()),

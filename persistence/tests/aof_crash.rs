@@ -87,7 +87,7 @@ fn start(storage: &Memory, expected: usize) -> io::Result<AofWriter<Memory>> {
 }
 
 /// Loads the AOF and returns the length of the dataset. Checks that the numbers are 0, 1, 2 …
-fn load(storage: &Memory, names: &AofNames, plan: &Plan, truncate: bool) -> io::Result<usize> {
+fn load(storage: &Memory, names: &AofNames, plan: &LoadPlan, truncate: bool) -> io::Result<usize> {
     let mut next = 0;
     for file in &plan.files {
         let path = names.path(&file.name);

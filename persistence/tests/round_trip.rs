@@ -2,7 +2,7 @@
 
 mod support;
 
-use balas_persistence::pieces::Pieces;
+use balas_persistence::pieces::StreamingBuffer;
 use balas_persistence::rdb::*;
 use keyspace::access::LfuConfig;
 use keyspace::object::TypedValue;
@@ -169,7 +169,7 @@ proptest! {
         expire_at_ms in proptest::option::of(0i64..),
     ) {
         let version = if v10 { Dialect::Redis70 } else { Dialect::Redis72 };
-        let encoder = Encoder::new(EncodeOptions { dialect: version, compress, access: Access::None });
+        let encoder = Encoder::new(EncodeOptions { dialect: version, compress, access: AccessEncoding::None });
         let mut encoded = Vec::new();
         encoder.parts(&mut encoded, b"the key", expire_at_ms, 0, entry.value());
         let mut loaded = entries_of(&file(&encoded, version), &limits).unwrap();
@@ -252,7 +252,7 @@ fn large_values_are_encoded_in_pieces() {
             longest = longest.max(piece.len());
             encoded.append(piece);
         };
-        let mut pieces = Pieces::new(&mut rest, &mut take);
+        let mut pieces = StreamingBuffer::new(&mut rest, &mut take);
         Encoder::default().parts_in_pieces(&mut pieces, b"k", None, 0, entry.value());
         encoded.append(&mut rest);
         assert!(longest < 200_000, "a piece of {longest} bytes");
@@ -278,11 +278,11 @@ fn access_data_is_saved() {
     let mut entry = Entry::new(b"k", NewValue::Int(1), Some(now_ms + 5));
     let mut encoded = Vec::new();
     entry.set_access(keyspace::access::lru_idle_for(100, now_ms));
-    let idle = EncodeOptions { access: Access::Idle { now_ms }, ..EncodeOptions::default() };
+    let idle = EncodeOptions { access: AccessEncoding::Idle { now_ms }, ..EncodeOptions::default() };
     Encoder::new(idle).entry(&mut encoded, &entry);
     entry.set_access(keyspace::access::lfu_with(77, now_ms));
     let config = LfuConfig::default();
-    let freq = EncodeOptions { access: Access::Freq { now_ms, config }, ..EncodeOptions::default() };
+    let freq = EncodeOptions { access: AccessEncoding::Freq { now_ms, config }, ..EncodeOptions::default() };
     Encoder::new(freq).entry(&mut encoded, &entry);
     // These keys were read after the snapshot had begun.
     entry.set_access(keyspace::access::lru(now_ms + 90_000));
@@ -290,8 +290,8 @@ fn access_data_is_saved() {
     entry.set_access(keyspace::access::lfu_with(77, now_ms + 90_000));
     Encoder::new(freq).entry(&mut encoded, &entry);
     let loaded = entries_of(&file(&encoded, Dialect::Redis72), &Limits::default()).unwrap();
-    assert_eq!(loaded[0].usage, Usage { idle_s: Some(100), freq: None });
-    assert_eq!(loaded[1].usage, Usage { idle_s: None, freq: Some(77) });
+    assert_eq!(loaded[0].usage, AccessInfo { idle_s: Some(100), freq: None });
+    assert_eq!(loaded[1].usage, AccessInfo { idle_s: None, freq: Some(77) });
     assert_eq!(loaded[1].expire_at_ms, Some(now_ms + 5));
     assert_eq!((loaded[2].usage.idle_s, loaded[3].usage.freq), (Some(0), Some(77)));
 }

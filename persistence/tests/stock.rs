@@ -127,7 +127,7 @@ fn our_file() -> Vec<u8> {
     let replication = ReplicationInfo { id: "0123456789".repeat(4), offset: 77, stream_db: 0 };
     let ctime_s = 1_700_000_000;
     writer
-        .saved_by(&SavedBy {
+        .saved_by(&SaveMetadata {
             dialect: Dialect::Redis72,
             ctime_s,
             used_memory_bytes: 1 << 20,

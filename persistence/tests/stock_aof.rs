@@ -26,7 +26,7 @@ fn set(key: &str, value: &str) -> Vec<u8> {
 fn write_base(mut file: &mut dyn Write, entries: &[(&str, &str)]) -> io::Result<()> {
     let encoder = Encoder::new(EncodeOptions { dialect: Dialect::Redis70, ..EncodeOptions::default() });
     let mut writer = Writer::new(&mut file, Dialect::Redis70, true)?;
-    let info = SavedBy {
+    let info = SaveMetadata {
         dialect: Dialect::Redis70,
         ctime_s: 1_700_000_000,
         used_memory_bytes: 0,
@@ -94,7 +94,7 @@ fn the_aof_of_redis_is_loaded() {
 }
 
 /// Returns the keys in the base and the commands in the increments, one per line.
-fn load_all(disk: &Disk, plan: &Plan) -> Vec<String> {
+fn load_all(disk: &Disk, plan: &LoadPlan) -> Vec<String> {
     let text = |bytes: &[u8]| bytes.escape_ascii().to_string();
     let mut lines = Vec::new();
     for file in &plan.files {

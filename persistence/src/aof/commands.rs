@@ -1,7 +1,7 @@
 //! Encodes commands for an AOF base written with `aof-use-rdb-preamble no`. [`crate::rebuild`] generates the per-key
 //! commands.
 
-use crate::pieces::Pieces;
+use crate::pieces::StreamingBuffer;
 
 /// The maximum number of elements in one command, as in Redis.
 const ELEMENTS_MAX: usize = 64;
@@ -32,17 +32,17 @@ pub fn restore_note(out: &mut Vec<u8>, note: &[u8]) {
 
 /// Appends `name` with `key` and `items`, in commands of at most [`ELEMENTS_MAX`] items each.
 pub(crate) fn batches<const N: usize>(
-    out: &mut Pieces<'_, '_>,
+    out: &mut StreamingBuffer<'_, '_>,
     name: &[u8],
     key: &[u8],
     items: impl Iterator<Item = [Text; N]>,
 ) {
     let mut words: Vec<Text> = Vec::new();
     let (mut count, mut bytes) = (0, 0);
-    let finish_batch = |words: &mut Vec<Text>, out: &mut Pieces<'_, '_>| {
+    let finish_batch = |words: &mut Vec<Text>, out: &mut StreamingBuffer<'_, '_>| {
         let all: Vec<&[u8]> = [name, key].into_iter().chain(words.iter().map(Vec::as_slice)).collect();
         command(out, &all);
-        out.pass_on();
+        out.flush_if_full();
         words.clear();
     };
     for item in items {

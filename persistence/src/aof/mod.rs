@@ -21,6 +21,6 @@ mod writer;
 
 pub use checksum::{AofChecksum, Checksummed};
 pub use manifest::{AofNames, FileInfo, FileKind, Manifest, ManifestError};
-pub use plan::{Plan, PlanError, PlannedFile, plan};
+pub use plan::{LoadPlan, PlanError, PlannedFile, plan};
 pub use reader::{AofError, AofReader, Command, Record};
 pub use writer::{AofWriter, BackgroundSync, BaseSwitch, Poisoned, SyncOutcome};

@@ -9,7 +9,7 @@ use crate::storage::Storage;
 
 /// The files of the AOF that exist at startup.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Plan {
+pub struct LoadPlan {
     pub manifest: Manifest,
     /// The files to load, in this order. Empty if there is no AOF.
     pub files: Vec<PlannedFile>,
@@ -62,8 +62,8 @@ impl fmt::Display for PlanError {
 
 impl std::error::Error for PlanError {}
 
-/// Reads the manifest and checks which files exist. Changes nothing, except if [`Plan::was_upgraded`] is true.
-pub fn plan(storage: &impl Storage, names: &AofNames) -> Result<Plan, PlanError> {
+/// Reads the manifest and checks which files exist. Changes nothing, except if [`LoadPlan::was_upgraded`] is true.
+pub fn plan(storage: &impl Storage, names: &AofNames) -> Result<LoadPlan, PlanError> {
     let mut unlisted = Vec::new();
     let mut manifest = match read_manifest(storage, names)? {
         Some(manifest) => manifest,
@@ -93,7 +93,7 @@ pub fn plan(storage: &impl Storage, names: &AofNames) -> Result<Plan, PlanError>
     let temporary = format!("temp-{}", names.file);
     let mut leftovers = storage.list(&names.folder)?;
     leftovers.retain(|name| name.starts_with(&temporary));
-    Ok(Plan { manifest, files, leftovers, unlisted, was_upgraded })
+    Ok(LoadPlan { manifest, files, leftovers, unlisted, was_upgraded })
 }
 
 fn read_manifest(storage: &impl Storage, names: &AofNames) -> Result<Option<Manifest>, PlanError> {

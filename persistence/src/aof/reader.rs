@@ -97,7 +97,7 @@ pub struct AofReader<R> {
 }
 
 /// The reason why a record could not be read. The caller adds the offset.
-enum Stop {
+enum RecordError {
     /// The file ends inside the record.
     End,
     Format,
@@ -106,9 +106,9 @@ enum Stop {
     Io(io::Error),
 }
 
-impl From<io::Error> for Stop {
+impl From<io::Error> for RecordError {
     fn from(error: io::Error) -> Self {
-        if error.kind() == io::ErrorKind::UnexpectedEof { Stop::End } else { Stop::Io(error) }
+        if error.kind() == io::ErrorKind::UnexpectedEof { RecordError::End } else { RecordError::Io(error) }
     }
 }
 
@@ -157,12 +157,12 @@ impl<R: Read> AofReader<R> {
                 return Err(AofError::Truncated { valid_up_to: self.valid_up_to });
             }
             Ok(false) => return Ok(None),
-            Err(Stop::End) => return Err(AofError::Truncated { valid_up_to: self.valid_up_to }),
-            Err(Stop::Zero) if self.has_only_zeros_left() => {
+            Err(RecordError::End) => return Err(AofError::Truncated { valid_up_to: self.valid_up_to }),
+            Err(RecordError::Zero) if self.has_only_zeros_left() => {
                 return Err(AofError::Truncated { valid_up_to: self.valid_up_to });
             }
-            Err(Stop::Format | Stop::Zero) => return Err(AofError::Format { offset: start }),
-            Err(Stop::Io(source)) => return Err(AofError::Io { offset: self.offset, source }),
+            Err(RecordError::Format | RecordError::Zero) => return Err(AofError::Format { offset: start }),
+            Err(RecordError::Io(source)) => return Err(AofError::Io { offset: self.offset, source }),
         }
         if self.line[0] == b'#' {
             self.mark_valid();
@@ -192,7 +192,7 @@ impl<R: Read> AofReader<R> {
     }
 
     /// Reads a record into the buffers. Returns false at the end of the file.
-    fn read_record(&mut self) -> Result<bool, Stop> {
+    fn read_record(&mut self) -> Result<bool, RecordError> {
         self.line.clear();
         if self.input.fill_buf()?.is_empty() {
             return Ok(false);
@@ -201,36 +201,36 @@ impl<R: Read> AofReader<R> {
         if self.line[0] == b'#' {
             return Ok(true);
         }
-        let count = number(&self.line, b'*').filter(|&count| count > 0).ok_or(Stop::Format)?;
+        let count = number(&self.line, b'*').filter(|&count| count > 0).ok_or(RecordError::Format)?;
         self.bytes.clear();
         self.ends.clear();
         for _ in 0..count {
             self.read_line()?;
-            let len = number(&self.line, b'$').ok_or(Stop::Format)?;
+            let len = number(&self.line, b'$').ok_or(RecordError::Format)?;
             self.read_argument(len)?;
         }
         Ok(true)
     }
 
-    fn read_line(&mut self) -> Result<(), Stop> {
+    fn read_line(&mut self) -> Result<(), RecordError> {
         self.line.clear();
         let read = (&mut self.input).take(MAX_LINE_BYTES).read_until(b'\n', &mut self.line)?;
         self.offset += read as u64;
         match self.line.last() {
             Some(b'\n') => Ok(()),
-            Some(0) => Err(Stop::Zero),
-            _ if read as u64 == MAX_LINE_BYTES => Err(Stop::Format),
-            _ => Err(Stop::End),
+            Some(0) => Err(RecordError::Zero),
+            _ if read as u64 == MAX_LINE_BYTES => Err(RecordError::Format),
+            _ => Err(RecordError::End),
         }
     }
 
-    fn read_argument(&mut self, len: usize) -> Result<(), Stop> {
+    fn read_argument(&mut self, len: usize) -> Result<(), RecordError> {
         let start = self.bytes.len();
-        self.bytes.try_reserve(len.min(PREALLOCATED_BYTES_MAX)).map_err(|_| Stop::Format)?;
+        self.bytes.try_reserve(len.min(PREALLOCATED_BYTES_MAX)).map_err(|_| RecordError::Format)?;
         let read = (&mut self.input).take(len as u64).read_to_end(&mut self.bytes)?;
         self.offset += read as u64;
         if self.bytes.len() - start < len {
-            return Err(Stop::End);
+            return Err(RecordError::End);
         }
         self.ends.push(self.bytes.len());
         let mut line_end = [0; 2];
@@ -238,8 +238,8 @@ impl<R: Read> AofReader<R> {
         self.offset += 2;
         match line_end {
             [b'\r', b'\n'] => Ok(()),
-            [b'\r' | 0, 0] => Err(Stop::Zero),
-            _ => Err(Stop::Format),
+            [b'\r' | 0, 0] => Err(RecordError::Zero),
+            _ => Err(RecordError::Format),
         }
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! A server that does not know a command discards the enclosing transaction, and refuses to load an AOF that contains
 //! it. All servers support EVAL, so these commands are *wrapped* in a one-line script that calls them and ignores
-//! errors. Balas decodes these scripts into a [`Plan`], so replaying them needs no Lua and is unaffected by
+//! errors. Balas decodes these scripts into a [`WrappedCommand`], so replaying them needs no Lua and is unaffected by
 //! `rename-command`.
 
 use protocol::number::parse_u64;
@@ -51,19 +51,19 @@ pub fn restore_note(note: Option<&[u8]>) -> Vec<&[u8]> {
 }
 
 /// The commands that a wrapper script would run. They access only the key passed to EVAL.
-pub struct Plan {
+pub struct WrappedCommand {
     pub first: ArgVec,
     pub on_success: Option<ArgVec>,
     pub on_failure: Option<ArgVec>,
 }
 
-impl Plan {
+impl WrappedCommand {
     /// Decodes a wrapped command. Returns `None` if `argv` is not one of the forms that this module generates.
-    pub fn of(argv: Argv<'_>) -> Option<Plan> {
+    pub fn of(argv: Argv<'_>) -> Option<WrappedCommand> {
         if argv.len() == 5 && argv.iter().eq(merge_catalog(argv.get(4)))
             || matches!(argv.len(), 5 | 6) && argv.iter().eq(restore_note(argv.iter().nth(5)))
         {
-            return Some(Plan { first: argv.tail(3).into(), on_success: None, on_failure: None });
+            return Some(WrappedCommand { first: argv.tail(3).into(), on_success: None, on_failure: None });
         }
         if argv.len() < 6 || !argv.name().eq_ignore_ascii_case(b"EVAL") || argv.get(2) != b"1" {
             return None;
@@ -75,18 +75,18 @@ impl Plan {
                 .then(|| ArgVec::from(command))
         };
         match argv.get(1) {
-            TRY => Some(Plan { first: checked(args)?, on_success: None, on_failure: None }),
+            TRY => Some(WrappedCommand { first: checked(args)?, on_success: None, on_failure: None }),
             EITHER => {
                 let both = args.tail(1);
                 let len = parse_u64(args.get(0)).filter(|&len| len < both.len() as u64)? as usize;
                 let on_failure = Some(checked(both.tail(len))?);
-                Some(Plan { first: checked(both.head(len))?, on_success: None, on_failure })
+                Some(WrappedCommand { first: checked(both.head(len))?, on_success: None, on_failure })
             }
             REPEAT => {
                 let record: [&[u8]; 2] = [b"XIDMPRECORD", key];
                 let add: [&[u8]; 8] = [b"XADD", key, b"IDMP", args.get(0), args.get(1), b"*", b"", b""];
                 let first = record.into_iter().chain(args.iter()).collect();
-                Some(Plan { first, on_success: Some(add.into_iter().collect()), on_failure: None })
+                Some(WrappedCommand { first, on_success: Some(add.into_iter().collect()), on_failure: None })
             }
             _ => None,
         }
@@ -94,12 +94,12 @@ impl Plan {
 }
 
 /// Builds wrapped commands for one key, and passes each to `emit`.
-pub struct Wrapper<'k, F> {
+pub struct CommandWrapper<'k, F> {
     pub key: &'k [u8],
     pub emit: F,
 }
 
-impl<F: FnMut(&[&[u8]])> Wrapper<'_, F> {
+impl<F: FnMut(&[&[u8]])> CommandWrapper<'_, F> {
     /// Emits HPEXPIREAT, HPERSIST or their set equivalents. `head` holds the words before the field count.
     pub fn for_fields(&mut self, head: &[&[u8]], fields: &[&[u8]]) {
         for fields in fields.chunks(IDS_MAX) {

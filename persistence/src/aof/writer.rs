@@ -103,7 +103,7 @@ impl<S: Storage> BaseSwitch<S> {
 }
 
 impl<S: Storage> AofWriter<S> {
-    /// Opens a loaded AOF for appending. `manifest` comes from the [`super::Plan`]. If it is empty, creates a new AOF
+    /// Opens a loaded AOF for appending. `manifest` comes from the [`super::LoadPlan`]. If it is empty, creates a new AOF
     /// and calls `write_base` to write its base. `start_offset` is the replication offset at the start of a new
     /// increment.
     pub fn open(

@@ -68,21 +68,21 @@ pub fn check_aof(
     let mut check = Check { mode, now_ms, input, out, line: 1 };
     match check.run(path) {
         Ok(()) => Ok(EXIT_OK),
-        Err(Stop::Failed) => Ok(EXIT_FAILURE),
-        Err(Stop::Io(error)) => Err(error),
+        Err(CheckError::Failed) => Ok(EXIT_FAILURE),
+        Err(CheckError::Io(error)) => Err(error),
     }
 }
 
 /// The reason why the check has ended early.
-enum Stop {
+enum CheckError {
     /// The check has failed and printed the reason.
     Failed,
     Io(io::Error),
 }
 
-impl From<io::Error> for Stop {
+impl From<io::Error> for CheckError {
     fn from(error: io::Error) -> Self {
-        Stop::Io(error)
+        CheckError::Io(error)
     }
 }
 
@@ -105,7 +105,7 @@ struct Check<'a> {
 // ---- Files -----------------------------------------------------------------------------------------------
 
 impl Check<'_> {
-    fn run(&mut self, path: &str) -> Result<(), Stop> {
+    fn run(&mut self, path: &str) -> Result<(), CheckError> {
         let file = Path::new(path);
         if self.check_start(file, is_manifest)? {
             return self.multi_part(file);
@@ -121,23 +121,23 @@ impl Check<'_> {
         &mut self,
         path: &Path,
         test: fn(&mut dyn BufRead) -> io::Result<bool>,
-    ) -> Result<bool, Stop> {
+    ) -> Result<bool, CheckError> {
         match File::open(path) {
             Ok(file) => Ok(test(&mut BufReader::new(file))?),
             Err(error) => {
                 writeln!(self.out, "Cannot open file {}: {}", path.display(), error_text(&error))?;
-                Err(Stop::Failed)
+                Err(CheckError::Failed)
             }
         }
     }
 
-    fn multi_part(&mut self, path: &Path) -> Result<(), Stop> {
+    fn multi_part(&mut self, path: &Path) -> Result<(), CheckError> {
         writeln!(self.out, "Start checking Multi Part AOF")?;
         let manifest = match Manifest::parse(&std::fs::read(path)?) {
             Ok(manifest) => manifest,
             Err(error) => {
                 writeln!(self.out, "\n*** FATAL AOF MANIFEST FILE ERROR ***\n\n{error}")?;
-                return Err(Stop::Failed);
+                return Err(CheckError::Failed);
             }
         };
         let in_same_folder = |name: &str| -> PathBuf { path.parent().unwrap_or(Path::new(".")).join(name) };
@@ -161,7 +161,7 @@ impl Check<'_> {
         Ok(())
     }
 
-    fn conclude(&mut self, outcome: Outcome, name: &str, what: &str) -> Result<(), Stop> {
+    fn conclude(&mut self, outcome: Outcome, name: &str, what: &str) -> Result<(), CheckError> {
         match outcome {
             Outcome::Valid => writeln!(self.out, "{what} {name} is valid")?,
             Outcome::Empty => writeln!(self.out, "{what} {name} is empty")?,
@@ -181,13 +181,13 @@ impl Check<'_> {
         }
     }
 
-    fn file(&mut self, name: &str, path: &Path, is_last: bool, preamble: bool) -> Result<Outcome, Stop> {
+    fn file(&mut self, name: &str, path: &Path, is_last: bool, preamble: bool) -> Result<Outcome, CheckError> {
         let mut file = match OpenOptions::new().read(true).write(self.mode != AofMode::Check).open(path) {
             Ok(file) => file,
             Err(error) => {
                 let (path, error) = (path.display(), error_text(&error));
                 writeln!(self.out, "Cannot open file {path}: {error}, aborting...")?;
-                return Err(Stop::Failed);
+                return Err(CheckError::Failed);
             }
         };
         let size = file.metadata()?.len();
@@ -207,7 +207,7 @@ impl Check<'_> {
             }
             ScanResult::BadTimestamp => {
                 writeln!(self.out, "Invalid timestamp annotation")?;
-                Err(Stop::Failed)
+                Err(CheckError::Failed)
             }
             ScanResult::End { valid_up_to, .. }
                 if self.mode == AofMode::Check
@@ -234,7 +234,7 @@ impl Check<'_> {
     }
 
     /// Checks the RDB preamble of a file. Returns the offset of its end.
-    fn preamble(&mut self, path: &Path, file: &File) -> Result<u64, Stop> {
+    fn preamble(&mut self, path: &Path, file: &File) -> Result<u64, CheckError> {
         writeln!(self.out, "[offset 0] Checking RDB file {}", path.display())?;
         match check_open_rdb(file, self.now_ms, self.out)? {
             Some(end) => {
@@ -243,7 +243,7 @@ impl Check<'_> {
             }
             None => {
                 writeln!(self.out, "RDB preamble of AOF file is not sane, aborting.")?;
-                Err(Stop::Failed)
+                Err(CheckError::Failed)
             }
         }
     }
@@ -255,11 +255,11 @@ impl Check<'_> {
         offset: u64,
         at_s: &str,
         is_last: bool,
-    ) -> Result<Outcome, Stop> {
+    ) -> Result<Outcome, CheckError> {
         let path = path.display();
         if offset == 0 {
             writeln!(self.out, "AOF {path} has nothing before timestamp {at_s}, aborting...")?;
-            return Err(Stop::Failed);
+            return Err(CheckError::Failed);
         }
         if !is_last {
             writeln!(
@@ -268,11 +268,11 @@ impl Check<'_> {
                  last file.\nTo discard all later writes, copy the directory, remove the later files and \
                  their lines in the manifest, and run this command again."
             )?;
-            return Err(Stop::Failed);
+            return Err(CheckError::Failed);
         }
         if truncate(file, offset).is_err() {
             writeln!(self.out, "Failed to truncate AOF {path} to timestamp {at_s}")?;
-            return Err(Stop::Failed);
+            return Err(CheckError::Failed);
         }
         Ok(Outcome::TruncatedToTimestamp)
     }
@@ -285,7 +285,7 @@ impl Check<'_> {
         size: u64,
         valid_up_to: u64,
         is_last: bool,
-    ) -> Result<Outcome, Stop> {
+    ) -> Result<Outcome, CheckError> {
         let invalid = size.saturating_sub(valid_up_to);
         if let (0, Some(at_s)) = (invalid, self.timestamp()) {
             writeln!(self.out, "Truncate nothing in AOF {name} to timestamp {at_s}")?;
@@ -302,24 +302,24 @@ impl Check<'_> {
         }
         if self.mode != AofMode::Fix {
             writeln!(self.out, "AOF {name} is not valid. --fix truncates it at the first error.")?;
-            return Err(Stop::Failed);
+            return Err(CheckError::Failed);
         }
         if !is_last {
             writeln!(self.out, "Failed to truncate AOF {name} because it is not the last file")?;
-            return Err(Stop::Failed);
+            return Err(CheckError::Failed);
         }
         self.confirm(&format!(
             "This will shrink the AOF {name} from {size} bytes, with {invalid} bytes, to {valid_up_to} bytes"
         ))?;
         if truncate(file, valid_up_to).is_err() {
             writeln!(self.out, "Failed to truncate AOF {name}")?;
-            return Err(Stop::Failed);
+            return Err(CheckError::Failed);
         }
         Ok(Outcome::Truncated)
     }
 
     /// Asks the user whether to continue. Returns an error if not.
-    fn confirm(&mut self, what: &str) -> Result<(), Stop> {
+    fn confirm(&mut self, what: &str) -> Result<(), CheckError> {
         write!(self.out, "{what}\nContinue? [y/N]: ")?;
         self.out.flush()?;
         let mut answer = String::new();
@@ -328,7 +328,7 @@ impl Check<'_> {
             return Ok(());
         }
         writeln!(self.out, "Aborting...")?;
-        Err(Stop::Failed)
+        Err(CheckError::Failed)
     }
 }
 

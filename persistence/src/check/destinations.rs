@@ -13,7 +13,7 @@ const LISTED_KEYS: usize = 10;
 
 /// The contents of a dump that some servers cannot load.
 #[derive(Default)]
-pub(super) struct Obstacles {
+pub(super) struct Incompatibilities {
     /// The key count and the first few keys of each type that Balas does not support.
     unsupported: BTreeMap<String, (u64, Vec<Vec<u8>>)>,
     has_unsupported_module: bool,
@@ -32,7 +32,7 @@ pub(super) struct Obstacles {
     indexes: Catalog,
 }
 
-impl Obstacles {
+impl Incompatibilities {
     pub(super) fn note_entry(&mut self, entry: &LoadedEntry) {
         let Value::Object(object) = &entry.value else { return };
         if let Some(module) = object.type_of().module()

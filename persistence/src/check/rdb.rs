@@ -4,13 +4,13 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::Path;
 
-use super::destinations::Obstacles;
+use super::destinations::Incompatibilities;
 use super::{EXIT_FAILURE, EXIT_OK, mapped};
 use crate::crc64::crc64;
 use crate::gzip;
 use crate::index_catalog;
 use crate::rdb::format::kind;
-use crate::rdb::{Checksum, Doing, Event, RdbError, ReadOptions, Reader};
+use crate::rdb::{Checksum, ReadPhase, Event, RdbError, ReadOptions, Reader};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RdbMode {
@@ -63,9 +63,9 @@ pub fn check_rdb(path: &Path, mode: RdbMode, now_ms: i64, out: &mut dyn Write) -
             out,
             "[info] The file is gzipped. Use 'balas restore', or decompress it before a server loads it."
         )?;
-        Check::new(gzip::Decoder::new(input), now_ms, out)
+        RdbChecker::new(gzip::Decoder::new(input), now_ms, out)
     } else {
-        Check::new(input, now_ms, out)
+        RdbChecker::new(input, now_ms, out)
     };
     match check.run()? {
         Verdict::Valid if mode == RdbMode::Validity => return Ok(EXIT_OK),
@@ -101,7 +101,7 @@ fn explain_version(version: u32, bytes: Option<&[u8]>, out: &mut dyn Write) -> i
 /// Checks an open file, which can be an AOF with an RDB preamble. Returns the offset of the end of the RDB data, or
 /// `None` if it is invalid.
 pub(super) fn check_open_rdb(file: &File, now_ms: i64, out: &mut dyn Write) -> io::Result<Option<u64>> {
-    let mut check = Check::new(file, now_ms, out);
+    let mut check = RdbChecker::new(file, now_ms, out);
     match check.run()? {
         Verdict::Valid => return Ok(Some(check.reader.offset())),
         Verdict::UnknownVersion(version) => {
@@ -125,18 +125,18 @@ struct Counts {
     already_expired: u64,
 }
 
-struct Check<'a> {
+struct RdbChecker<'a> {
     reader: Reader<'a>,
     out: &'a mut dyn Write,
     counts: Counts,
-    obstacles: Obstacles,
+    obstacles: Incompatibilities,
     now_ms: i64,
 }
 
-impl<'a> Check<'a> {
+impl<'a> RdbChecker<'a> {
     fn new(file: impl Read + 'a, now_ms: i64, out: &'a mut dyn Write) -> Self {
         let reader = Reader::new(file, ReadOptions { skip_unsupported: true, ..ReadOptions::default() });
-        Check { reader, out, counts: Counts::default(), obstacles: Obstacles::default(), now_ms }
+        RdbChecker { reader, out, counts: Counts::default(), obstacles: Incompatibilities::default(), now_ms }
     }
 
     fn run(&mut self) -> io::Result<Verdict> {
@@ -214,7 +214,7 @@ impl<'a> Check<'a> {
         };
         let here = self.reader.offset();
         let (offset, what) = match error {
-            RdbError::Eof { offset } if self.reader.doing() == Doing::ReadFunctions => {
+            RdbError::Eof { offset } if self.reader.doing() == ReadPhase::ReadFunctions => {
                 (offset, "Failed loading library, Failed loading library payload".to_owned())
             }
             RdbError::Eof { offset } => (offset, UNEXPECTED_END.to_owned()),

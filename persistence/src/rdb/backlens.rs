@@ -11,7 +11,7 @@ use super::dialect::Dialect;
 use super::error::RdbError;
 use super::format::{container, kind};
 use super::input::Input;
-use super::walk::{Field, Walk};
+use super::walk::{Field, ValueWalker};
 
 /// Returns whether the value has no encoding that all servers can read.
 pub fn depends_on_reader(value: &ValueRef<'_>) -> bool {
@@ -59,8 +59,8 @@ pub(super) fn backlens_in<R: Read>(
     for _ in 0..if has_nodes { input.len()? } else { 1 } {
         let is_packed = kind != kind::LIST_QUICKLIST_2 || input.len()? == container::PACKED;
         stored.clear();
-        Walk::new(&mut input, &mut stored, 0).fields(before_listpack)?;
-        let mut walk = Walk::new(&mut input, &mut stored, if is_packed { u64::MAX } else { 0 });
+        ValueWalker::new(&mut input, &mut stored, 0).fields(before_listpack)?;
+        let mut walk = ValueWalker::new(&mut input, &mut stored, if is_packed { u64::MAX } else { 0 });
         walk.fields(&[Field::String])?;
         if is_packed
             && walk.bytes > AMBIGUOUS_LEN_MIN as u64

@@ -52,14 +52,14 @@ impl Value {
 
 /// Identifies a value's type and encoding in an RDB file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Form {
+pub(crate) struct RdbType {
     /// The type byte.
     pub kind: u8,
     /// For a module value, the ID that encodes the type's [name](module::name) and version.
     pub module_id: Option<u64>,
 }
 
-impl Form {
+impl RdbType {
     /// Returns the value type whose codec decodes this RDB type.
     #[inline]
     pub(super) fn value_type(self, dialect: Dialect) -> Option<Type> {
@@ -108,7 +108,7 @@ impl<R: Read> Decoder<'_, R> {
     /// save because of a bug.
     pub(crate) fn value(&mut self, kind: u8) -> Result<Option<Value>, RdbError> {
         let module_id = if kind == kind::MODULE_2 { Some(self.input.len()?) } else { None };
-        let form = Form { kind, module_id };
+        let form = RdbType { kind, module_id };
         if let Some(of) = form.value_type(self.dialect) {
             return with_type!(of, T => T::decode(self, form));
         }

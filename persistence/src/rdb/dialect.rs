@@ -39,7 +39,7 @@ pub enum Fork {
 pub(super) type Header = [u8; 9];
 
 /// The properties of one dialect.
-struct Formats {
+struct DialectInfo {
     /// The oldest server of the dialect.
     server: &'static str,
     /// `None` if both forks read the dialect.
@@ -52,13 +52,13 @@ struct Formats {
 }
 
 #[rustfmt::skip]
-const TABLE: [Formats; 9] = {
+const TABLE: [DialectInfo; 9] = {
     use Fork::{Redis, Valkey};
     const fn row(
         server: &'static str, fork: Option<Fork>, header: &'static Header, version: u16,
         producer: (&'static str, &'static str),
-    ) -> Formats {
-        Formats { server, fork, header, version, producer }
+    ) -> DialectInfo {
+        DialectInfo { server, fork, header, version, producer }
     }
     [
         row("Redis 7.0",  None,         b"REDIS0010", 10, ("redis-ver", "7.0.0")),
@@ -79,7 +79,7 @@ impl Dialect {
         [Redis70, Redis72, Redis74, Redis88, Redis812, Valkey8, Valkey9, Valkey90, Valkey92]
     };
 
-    const fn formats(self) -> &'static Formats {
+    const fn formats(self) -> &'static DialectInfo {
         &TABLE[self as usize]
     }
 

@@ -13,7 +13,7 @@ use super::input::Input;
 use super::supplement::{self, SUPPLEMENT};
 use super::types::hash::Templates;
 use super::types::string::BITMAP_BYTES_MAX;
-use super::walk::Walk;
+use super::walk::ValueWalker;
 use crate::crc64::crc64;
 
 /// Minimum initial payload capacity, enough for most inline collections.
@@ -89,7 +89,7 @@ pub fn expanded_bytes(payload: &[u8]) -> u64 {
     if *kind == kind::BITMAP {
         return input.len().ok().filter(|&len| len <= BITMAP_BYTES_MAX).unwrap_or(0);
     }
-    let mut walk = Walk::new(&mut input, &mut copy, 0);
+    let mut walk = ValueWalker::new(&mut input, &mut copy, 0);
     // Ignore errors: decoding will fail at the same point, after allocating only the strings counted so far.
     let _ = walk.value(kind::MODULE_2, Dialect::Redis70);
     walk.bytes

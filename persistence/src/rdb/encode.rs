@@ -8,7 +8,7 @@ use keyspace::{Entry, ValueRef, with_value};
 use super::dialect::Dialect;
 use super::format::{encoding, kind, length, opcode};
 use super::types::Codec;
-use crate::pieces::Pieces;
+use crate::pieces::StreamingBuffer;
 use keyspace::types::lzf;
 
 /// The length of the longest string that is not compressed.
@@ -26,7 +26,7 @@ const MAX_I32_TEXT: usize = 11;
 /// Which access data to save with each entry, depending on `maxmemory-policy`. `now_ms` is the time of the snapshot, so
 /// keys can have later access times.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Access {
+pub enum AccessEncoding {
     None,
     /// The seconds since the last access, for LRU policies.
     Idle {
@@ -45,12 +45,12 @@ pub struct EncodeOptions {
     pub dialect: Dialect,
     /// `rdbcompression`.
     pub compress: bool,
-    pub access: Access,
+    pub access: AccessEncoding,
 }
 
 impl Default for EncodeOptions {
     fn default() -> Self {
-        EncodeOptions { dialect: Dialect::Redis72, compress: true, access: Access::None }
+        EncodeOptions { dialect: Dialect::Redis72, compress: true, access: AccessEncoding::None }
     }
 }
 
@@ -94,13 +94,13 @@ impl Encoder {
         access: u32,
         value: ValueRef<'_>,
     ) {
-        self.parts_in_pieces(&mut Pieces::whole(out), key, expire_at_ms, access, value);
+        self.parts_in_pieces(&mut StreamingBuffer::whole(out), key, expire_at_ms, access, value);
     }
 
     /// Like [`Encoder::parts`], for a large value.
     pub fn parts_in_pieces(
         &self,
-        out: &mut Pieces<'_, '_>,
+        out: &mut StreamingBuffer<'_, '_>,
         key: &[u8],
         expire_at_ms: Option<i64>,
         access: u32,
@@ -119,12 +119,12 @@ impl Encoder {
 
     fn access(&self, out: &mut Vec<u8>, access: u32) {
         match self.options.access {
-            Access::None => {}
-            Access::Idle { now_ms } => {
+            AccessEncoding::None => {}
+            AccessEncoding::Idle { now_ms } => {
                 out.push(opcode::IDLE);
                 put_len(out, lru_idle_ms(access, now_ms) / 1000);
             }
-            Access::Freq { now_ms, config } => {
+            AccessEncoding::Freq { now_ms, config } => {
                 out.extend_from_slice(&[opcode::FREQ, lfu_counter(access, now_ms, config)]);
             }
         }
@@ -138,10 +138,10 @@ impl Encoder {
 
     /// Appends a value without its type byte.
     pub fn value(&self, out: &mut Vec<u8>, value: ValueRef<'_>) {
-        self.value_in_pieces(&mut Pieces::whole(out), value);
+        self.value_in_pieces(&mut StreamingBuffer::whole(out), value);
     }
 
-    fn value_in_pieces(&self, out: &mut Pieces<'_, '_>, value: ValueRef<'_>) {
+    fn value_in_pieces(&self, out: &mut StreamingBuffer<'_, '_>, value: ValueRef<'_>) {
         match value {
             ValueRef::Int(value) => put_int_string(out, value),
             ValueRef::String(string) => self.long_string(out, &string.to_bytes()),
@@ -173,7 +173,7 @@ impl Encoder {
     }
 
     /// Like [`Encoder::string`], for strings that can be very long.
-    pub(super) fn long_string(&self, out: &mut Pieces<'_, '_>, bytes: &[u8]) {
+    pub(super) fn long_string(&self, out: &mut StreamingBuffer<'_, '_>, bytes: &[u8]) {
         if bytes.len() <= LZF_BLOCK_BYTES {
             return self.string(out, bytes);
         }
@@ -183,7 +183,7 @@ impl Encoder {
     /// Like [`Encoder::long_string`], for a string of `len` bytes that is split across `parts`.
     pub(super) fn string_of_parts(
         &self,
-        out: &mut Pieces<'_, '_>,
+        out: &mut StreamingBuffer<'_, '_>,
         len: usize,
         parts: impl Iterator<Item = impl AsRef<[u8]>> + Clone,
     ) {
@@ -215,10 +215,10 @@ pub(super) fn put_lzf_header(out: &mut Vec<u8>, compressed_len: usize, len: usiz
     put_len(out, len as u64);
 }
 
-/// Compresses a long string. Returns `None` if that saves no space. Calls [`Pieces::pause`] between blocks.
+/// Compresses a long string. Returns `None` if that saves no space. Calls [`StreamingBuffer::pause`] between blocks.
 /// The blocks are returned separately, because one growing buffer could need twice the memory.
 fn compress_in_blocks(
-    out: &mut Pieces<'_, '_>,
+    out: &mut StreamingBuffer<'_, '_>,
     parts: impl Iterator<Item = impl AsRef<[u8]>>,
 ) -> Option<Vec<Box<[u8]>>> {
     let mut blocks = Vec::new();

@@ -58,7 +58,7 @@ impl Feature {
 
 /// A key that a dialect cannot hold, and the reason.
 #[derive(Clone, Debug)]
-pub struct UnfitKey {
+pub struct IncompatibleKey {
     pub key: Box<[u8]>,
     pub feature: &'static Feature,
 }
@@ -109,9 +109,9 @@ impl Dialect {
     /// Returns the first key that this dialect cannot hold.
     ///
     /// Requires: the caller holds no slot lock.
-    pub fn first_unfit_key(self, keyspace: &Keyspace) -> Option<UnfitKey> {
+    pub fn first_unfit_key(self, keyspace: &Keyspace) -> Option<IncompatibleKey> {
         let mut unfit = Feature::all().filter(|feature| !feature.fits(self));
-        unfit.find_map(|feature| Some(UnfitKey { key: (feature.first_key)(keyspace)?, feature }))
+        unfit.find_map(|feature| Some(IncompatibleKey { key: (feature.first_key)(keyspace)?, feature }))
     }
 
     /// Returns this dialect if it can represent `features`, or else the next dialect of its fork that can. `fork` is
@@ -186,7 +186,7 @@ mod tests {
         lock(b"k").insert_entry(keyspace::Entry::new(b"k", NewValue::Object(Object::Hash(hash)), None));
         assert_eq!(unfit(), [true, true, false, false, false, true, false, false, false]);
         assert_eq!(Features::of_dataset(&keyspace), samples()[3]);
-        let UnfitKey { key, feature } = Valkey8.first_unfit_key(&keyspace).unwrap();
+        let IncompatibleKey { key, feature } = Valkey8.first_unfit_key(&keyspace).unwrap();
         assert_eq!(feature.describe(key.escape_ascii()), "hash 'k' has fields that expire");
         assert_eq!(feature.servers(), "Redis 7.4 or Valkey 9");
     }

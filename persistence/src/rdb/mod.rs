@@ -42,14 +42,14 @@ pub use dialect::{Dialect, Fork};
 pub use dump::{
     RestoreError, dump, dump_as, expanded_bytes, restore, restore_unverified, version_of, with_known_version,
 };
-pub use encode::{Access, EncodeOptions, Encoder};
+pub use encode::{AccessEncoding, EncodeOptions, Encoder};
 pub use error::{RdbError, Unsupported};
-pub use feature::{Feature, Features, UnfitKey};
+pub use feature::{Feature, Features, IncompatibleKey};
 pub use keyspace::listpack::Backlens;
 pub use load::{LoadError, LoadReport, Sink, load};
 pub use parts::{Part, Payload};
-pub use raw::{Footprint, RawForm, Recipient};
-pub use reader::{Checksum, Doing, Event, LoadedEntry, ReadOptions, Reader, Usage, has_magic};
-pub use scan::{Body, Large, Pass, RawKey, Scanned, Scanner};
+pub use raw::{Footprint, RawEncoding, Recipient};
+pub use reader::{Checksum, ReadPhase, Event, LoadedEntry, ReadOptions, Reader, AccessInfo, has_magic};
+pub use scan::{ValueBody, LargeValueInfo, ScanMode, RawKey, ScannedRecord, Scanner};
 pub(crate) use writer::JSON_FIELD;
-pub use writer::{ReplicationInfo, SavedBy, Writer};
+pub use writer::{ReplicationInfo, SaveMetadata, Writer};

@@ -9,14 +9,14 @@
 
 use std::io::Read;
 
-use super::decode::Form;
+use super::decode::RdbType;
 use super::encode::{Encoder, put_len};
 use super::error::RdbError;
 use super::format::module;
 use super::input::Input;
-use crate::pieces::Pieces;
+use crate::pieces::StreamingBuffer;
 
-impl Form {
+impl RdbType {
     /// Returns the encoding version, if this is the module type with the nine-character `name`.
     pub(crate) fn module_version(self, name: &str) -> Option<u64> {
         let version = self.module_id? & module::VERSION_MAX;
@@ -27,12 +27,12 @@ impl Form {
 /// Appends the items of a value. [`ModuleWriter::end`] must follow the last one.
 pub(super) struct ModuleWriter<'w, 'b, 't> {
     encoder: &'w Encoder,
-    out: &'w mut Pieces<'b, 't>,
+    out: &'w mut StreamingBuffer<'b, 't>,
 }
 
 impl<'w, 'b, 't> ModuleWriter<'w, 'b, 't> {
     /// Starts a value by writing the ID for the nine-character type `name` and `version`.
-    pub(super) fn begin(encoder: &'w Encoder, out: &'w mut Pieces<'b, 't>, name: &str, version: u64) -> Self {
+    pub(super) fn begin(encoder: &'w Encoder, out: &'w mut StreamingBuffer<'b, 't>, name: &str, version: u64) -> Self {
         put_len(out, module::id(name, version));
         ModuleWriter { encoder, out }
     }
@@ -107,7 +107,7 @@ mod tests {
     #[test]
     fn items_are_read_as_they_were_written() {
         let (encoder, mut bytes) = (Encoder::default(), Vec::new());
-        let mut out = Pieces::whole(&mut bytes);
+        let mut out = StreamingBuffer::whole(&mut bytes);
         let mut writer = ModuleWriter::begin(&encoder, &mut out, "ReJSON-RL", 3);
         writer.unsigned(u64::MAX);
         writer.double(0.5);
@@ -116,7 +116,7 @@ mod tests {
         assert_eq!(bytes[..9], *b"\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03");
 
         let mut input = Input::new(bytes.as_slice());
-        let form = Form { kind: kind::MODULE_2, module_id: Some(input.len().unwrap()) };
+        let form = RdbType { kind: kind::MODULE_2, module_id: Some(input.len().unwrap()) };
         assert_eq!(["ReJSON-RL", "MBbloom--"].map(|name| form.module_version(name)), [Some(3), None]);
         assert_eq!(input.module_unsigned().unwrap(), u64::MAX);
         assert_eq!(input.module_double().unwrap(), 0.5);

@@ -2,17 +2,17 @@
 
 use std::io::{self, Read};
 
-use super::decode::{Decoder, Form, Value, is_value_kind};
+use super::decode::{Decoder, RdbType, Value, is_value_kind};
 use super::dialect::{Dialect, Fork};
 use super::dump::check_footer;
 use super::encode::put_len;
 use super::error::RdbError;
 use super::format::{FOOTER_BYTES, kind, opcode};
 use super::input::Input;
-use super::raw::RawForm;
+use super::raw::RawEncoding;
 use super::supplement::SUPPLEMENT;
 use super::types::hash::Templates;
-use super::walk::{Layout, Walk};
+use super::walk::{Layout, ValueWalker};
 use keyspace::Type;
 use keyspace::types::Limits;
 
@@ -34,7 +34,7 @@ pub enum Part<'p> {
 
 /// A DUMP payload with a verified footer.
 pub struct Payload<'p> {
-    pub form: RawForm,
+    pub form: RawEncoding,
     pub value: &'p [u8],
     /// Empty if the value has no [supplement](super::supplement).
     pub supplement: &'p [u8],
@@ -43,11 +43,11 @@ pub struct Payload<'p> {
 impl<'p> Payload<'p> {
     pub fn parse(payload: &'p [u8]) -> Result<Payload<'p>, RdbError> {
         let (body, dialect) = check_footer(payload).ok_or(BAD_FOOTER)?;
-        let form = RawForm::of_head(body, dialect)?;
+        let form = RawEncoding::of_head(body, dialect)?;
         let (mut value, mut supplement) = (&body[1..], &[][..]);
         if matches!(Layout::of(form.form.kind, dialect), Some(Layout::Stream)) {
             let mut input = Input::with_buffer(value, value.len());
-            Walk::new(&mut input, &mut Vec::new(), 0).value(form.form.kind, dialect)?;
+            ValueWalker::new(&mut input, &mut Vec::new(), 0).value(form.form.kind, dialect)?;
             (value, supplement) = value.split_at(input.offset() as usize);
         }
         Ok(Payload { form, value, supplement: supplement.strip_prefix(SUPPLEMENT).unwrap_or_default() })
@@ -58,7 +58,7 @@ impl<'p> Payload<'p> {
     pub fn read(
         payload: &mut dyn Read,
         len: u64,
-        take: &mut dyn FnMut(RawForm, &mut dyn Read) -> Result<(), RdbError>,
+        take: &mut dyn FnMut(RawEncoding, &mut dyn Read) -> Result<(), RdbError>,
     ) -> Result<(), RdbError> {
         let failed = |source| RdbError::Io { offset: 0, source };
         let (mut body, mut head) = (payload.take(len.saturating_sub(FOOTER_BYTES as u64)), Vec::new());
@@ -66,7 +66,7 @@ impl<'p> Payload<'p> {
         // The version is at the end, so guess the fork from the type byte. Only two type numbers conflict, and Redis
         // used those only in release candidates.
         let is_of_valkey = matches!(head.first(), Some(&(kind::HASH_2 | kind::PATH_HASH)));
-        let form = RawForm::of_head(
+        let form = RawEncoding::of_head(
             &head,
             Dialect::newest_of(if is_of_valkey { Fork::Valkey } else { Fork::Redis }),
         )?;
@@ -106,7 +106,7 @@ impl<'p> Payload<'p> {
         if super::types::hash::TEMPLATE_KINDS.contains(&kind) {
             self.form.decode_from(&mut input)?;
         } else {
-            Walk::new(&mut input, &mut Vec::new(), 0).value(kind, self.form.dialect)?;
+            ValueWalker::new(&mut input, &mut Vec::new(), 0).value(kind, self.form.dialect)?;
         }
         if input.offset() == self.value.len() as u64 {
             Ok(())
@@ -116,15 +116,15 @@ impl<'p> Payload<'p> {
     }
 }
 
-impl RawForm {
+impl RawEncoding {
     /// Reads the beginning of a payload.
-    fn of_head(head: &[u8], dialect: Dialect) -> Result<RawForm, RdbError> {
+    fn of_head(head: &[u8], dialect: Dialect) -> Result<RawEncoding, RdbError> {
         let (&kind, rest) = head.split_first().ok_or(RdbError::Eof { offset: 0 })?;
         if !is_value_kind(kind, dialect) {
             return Err(RdbError::UnknownType { offset: 0, kind });
         }
         let module_id = (kind == kind::MODULE_2).then(|| Input::with_buffer(rest, 0).len()).transpose()?;
-        Ok(RawForm { form: Form { kind, module_id }, dialect })
+        Ok(RawEncoding { form: RdbType { kind, module_id }, dialect })
     }
 
     /// Returns the name of a type that Balas lacks.
@@ -152,7 +152,7 @@ impl RawForm {
     /// Decodes a value incrementally, as far as its encoding allows. The supplement is either passed in, or follows the
     /// value as in a DUMP payload.
     ///
-    /// Requires: the form [is supported](RawForm::is_supported).
+    /// Requires: the form [is supported](RawEncoding::is_supported).
     pub fn read_parts(
         self,
         value: &mut dyn Read,
@@ -177,7 +177,7 @@ impl RawForm {
         })?;
         if self.value_type() == Some(Type::Stream) {
             let mut tail = Vec::new();
-            Walk::new(&mut input, &mut tail, u64::MAX).stream_tail(kind)?;
+            ValueWalker::new(&mut input, &mut tail, u64::MAX).stream_tail(kind)?;
             let offset = input.offset();
             let (mut rest, value) = input.into_parts();
             value.read_to_end(&mut rest).map_err(|source| RdbError::Io { offset, source })?;

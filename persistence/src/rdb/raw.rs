@@ -7,7 +7,7 @@ use keyspace::types::Limits;
 use keyspace::{Entry, Type};
 
 use super::backlens::backlens_in;
-use super::decode::{Decoder, Form, Value};
+use super::decode::{Decoder, RdbType, Value};
 use super::dialect::Dialect;
 use super::dump::dump_as;
 use super::encode::put_len;
@@ -18,7 +18,7 @@ use super::input::Input;
 use super::supplement::{self, SUPPLEMENT};
 use super::types::hash::{FIELD_EXPIRY, Templates};
 use super::types::set::MEMBER_EXPIRY;
-use super::walk::{Layout, Walk};
+use super::walk::{Layout, ValueWalker};
 use crate::crc64::crc64;
 
 /// Large collections are split into parts of about this size.
@@ -35,8 +35,8 @@ pub enum Recipient {
 
 /// How a value is encoded in its file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct RawForm {
-    pub(super) form: Form,
+pub struct RawEncoding {
+    pub(super) form: RdbType,
     /// The dialect of the file.
     pub(super) dialect: Dialect,
 }
@@ -67,7 +67,7 @@ impl Footprint {
     }
 }
 
-impl RawForm {
+impl RawEncoding {
     /// Returns the oldest dialect that supports this encoding.
     pub fn oldest_dialect(self) -> Dialect {
         match self.form.kind {
@@ -140,7 +140,7 @@ impl RawForm {
 
     /// Validates a value. Returns `None` for an empty collection, which no server loads.
     ///
-    /// Requires: the form [is supported](RawForm::is_supported).
+    /// Requires: the form [is supported](RawEncoding::is_supported).
     pub(super) fn check(
         self,
         key: &[u8],
@@ -166,7 +166,7 @@ impl RawForm {
         }
         // Append the minimal trailer of the oldest stream encoding: a length (ignored), a last ID, and zero groups.
         [0, u64::MAX, u64::MAX, 0].into_iter().for_each(|number| put_len(&mut part, number));
-        RawForm { form: Form { kind: kind::STREAM_LISTPACKS, ..self.form }, ..self }.decode(&part, &[])
+        RawEncoding { form: RdbType { kind: kind::STREAM_LISTPACKS, ..self.form }, ..self }.decode(&part, &[])
     }
 
     /// Decodes the metadata after a stream's nodes. Returns the stream's length, and the stream without its entries.
@@ -198,11 +198,11 @@ impl RawForm {
             return Err(input.corrupt("The value has no parts").into());
         };
         let (mut head, mut items) = (Vec::new(), Vec::new());
-        Walk::new(input, &mut head, u64::MAX).fields(fields)?;
+        ValueWalker::new(input, &mut head, u64::MAX).fields(fields)?;
         let mut left = input.len()?;
         while left > 0 {
             items.clear();
-            let (mut walk, mut count) = (Walk::new(input, &mut items, u64::MAX), 0);
+            let (mut walk, mut count) = (ValueWalker::new(input, &mut items, u64::MAX), 0);
             while count < left && walk.bytes < PART_BYTES {
                 walk.fields(item)?;
                 count += 1;
@@ -263,7 +263,7 @@ impl RawForm {
         1 + value_len + (supplement_len + FOOTER_BYTES) as u64
     }
 
-    /// Like [`RawForm::append_payload`], for a value that is not in memory.
+    /// Like [`RawEncoding::append_payload`], for a value that is not in memory.
     pub fn write_payload(
         self,
         out: &mut dyn Write,

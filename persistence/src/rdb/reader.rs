@@ -99,19 +99,19 @@ pub struct LoadedEntry {
     pub value: Value,
     /// Milliseconds since the Unix epoch.
     pub expire_at_ms: Option<i64>,
-    pub usage: Usage,
+    pub usage: AccessInfo,
 }
 
 /// The access data of a key, which the file contains for some eviction policies.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct Usage {
+pub struct AccessInfo {
     /// The seconds since the last access.
     pub idle_s: Option<u64>,
     /// The LFU frequency counter.
     pub freq: Option<u8>,
 }
 
-impl Usage {
+impl AccessInfo {
     /// Returns the key's access bits. If the file has no data for this policy, the key is treated as new.
     #[inline]
     pub fn access(self, policy: Policy, now_ms: i64) -> u32 {
@@ -133,7 +133,7 @@ pub enum Checksum {
 
 /// What the reader is doing. `redis-check-rdb` prints it after an error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Doing {
+pub enum ReadPhase {
     Start,
     ReadType,
     ReadExpire,
@@ -146,19 +146,19 @@ pub enum Doing {
     ReadFunctions,
 }
 
-impl Doing {
+impl ReadPhase {
     pub const fn name(self) -> &'static str {
         match self {
-            Doing::Start => "start",
-            Doing::ReadType => "read-type",
-            Doing::ReadExpire => "read-expire",
-            Doing::ReadKey => "read-key",
-            Doing::ReadObjectValue => "read-object-value",
-            Doing::CheckSum => "check-sum",
-            Doing::ReadLen => "read-len",
-            Doing::ReadAux => "read-aux",
-            Doing::ReadModuleAux => "read-module-aux",
-            Doing::ReadFunctions => "read-functions",
+            ReadPhase::Start => "start",
+            ReadPhase::ReadType => "read-type",
+            ReadPhase::ReadExpire => "read-expire",
+            ReadPhase::ReadKey => "read-key",
+            ReadPhase::ReadObjectValue => "read-object-value",
+            ReadPhase::CheckSum => "check-sum",
+            ReadPhase::ReadLen => "read-len",
+            ReadPhase::ReadAux => "read-aux",
+            ReadPhase::ReadModuleAux => "read-module-aux",
+            ReadPhase::ReadFunctions => "read-functions",
         }
     }
 }
@@ -176,7 +176,7 @@ pub struct Reader<'r> {
     producer: Option<Dialect>,
     /// The file has an opcode of Redis Enterprise, which stock servers reject.
     pub(crate) has_enterprise_opcode: bool,
-    doing: Doing,
+    doing: ReadPhase,
     /// The key and the type of the value that is being read.
     key: Option<Vec<u8>>,
     kind: Option<u8>,
@@ -186,13 +186,13 @@ pub struct Reader<'r> {
 #[derive(Default)]
 pub(super) struct Attributes {
     pub expire_at_ms: Option<i64>,
-    pub usage: Usage,
+    pub usage: AccessInfo,
     /// The AUX field with extra state for the value.
     pub supplement: Option<Vec<u8>>,
 }
 
 /// The beginning of a key, or another record.
-pub(super) enum Head {
+pub(super) enum RecordStart {
     /// The key and its value follow in the input.
     Key {
         kind: u8,
@@ -213,7 +213,7 @@ impl<'r> Reader<'r> {
             dialect: Dialect::Redis70,
             producer: None,
             has_enterprise_opcode: false,
-            doing: Doing::Start,
+            doing: ReadPhase::Start,
             key: None,
             kind: None,
         }
@@ -250,7 +250,7 @@ impl<'r> Reader<'r> {
         Decoder { input, limits: &options.limits, dialect: self.dialect, templates }
     }
 
-    pub fn doing(&self) -> Doing {
+    pub fn doing(&self) -> ReadPhase {
         self.doing
     }
 
@@ -301,20 +301,20 @@ impl<'r> Reader<'r> {
     #[expect(clippy::should_implement_trait, reason = "an iterator would go on after the end")]
     pub fn next(&mut self) -> Result<Event, RdbError> {
         match self.head()? {
-            Head::Key { kind, attributes } => self.entry(kind, attributes),
-            Head::Other(event) => Ok(event),
+            RecordStart::Key { kind, attributes } => self.entry(kind, attributes),
+            RecordStart::Other(event) => Ok(event),
         }
     }
 
     #[inline]
-    pub(super) fn head(&mut self) -> Result<Head, RdbError> {
+    pub(super) fn head(&mut self) -> Result<RecordStart, RdbError> {
         self.start()?;
         let mut attributes = Attributes::default();
         loop {
-            self.doing = Doing::ReadType;
+            self.doing = ReadPhase::ReadType;
             let code = self.input.u8()?;
             if is_value_kind(code, self.dialect) {
-                return Ok(Head::Key { kind: code, attributes });
+                return Ok(RecordStart::Key { kind: code, attributes });
             }
             match code {
                 opcode::EXPIRETIME | opcode::EXPIRETIME_MS | opcode::FREQ | opcode::IDLE => {
@@ -334,7 +334,7 @@ impl<'r> Reader<'r> {
                 }
                 _ => match self.record(code)? {
                     Event::Aux { name, value } if name == SUPPLEMENT => attributes.supplement = Some(value),
-                    event => return Ok(Head::Other(event)),
+                    event => return Ok(RecordStart::Other(event)),
                 },
             }
         }
@@ -343,12 +343,12 @@ impl<'r> Reader<'r> {
     fn attribute(&mut self, code: u8, attributes: &mut Attributes) -> Result<(), RdbError> {
         match code {
             opcode::EXPIRETIME => {
-                self.doing = Doing::ReadExpire;
+                self.doing = ReadPhase::ReadExpire;
                 let at_s = i32::from_le_bytes(self.input.array()?);
                 attributes.expire_at_ms = Some(i64::from(at_s) * 1000);
             }
             opcode::EXPIRETIME_MS => {
-                self.doing = Doing::ReadExpire;
+                self.doing = ReadPhase::ReadExpire;
                 attributes.expire_at_ms = Some(self.input.milliseconds()?);
             }
             opcode::FREQ => attributes.usage.freq = Some(self.input.u8()?),
@@ -364,21 +364,21 @@ impl<'r> Reader<'r> {
         match code {
             opcode::EOF => self.end().map(Event::Eof),
             opcode::SELECTDB => {
-                self.doing = Doing::ReadLen;
+                self.doing = ReadPhase::ReadLen;
                 self.input.len().map(Event::SelectDb)
             }
             opcode::RESIZEDB => {
-                self.doing = Doing::ReadLen;
+                self.doing = ReadPhase::ReadLen;
                 Ok(Event::Resize { keys: self.input.len()?, expires: self.input.len()? })
             }
             opcode::AUX => {
-                self.doing = Doing::ReadAux;
+                self.doing = ReadPhase::ReadAux;
                 let (name, value) = (self.input.string()?, self.input.string()?);
                 self.producer = Dialect::of_producer(&name, &value).or(self.producer);
                 Ok(Event::Aux { name, value })
             }
             opcode::FUNCTION2 => {
-                self.doing = Doing::ReadFunctions;
+                self.doing = ReadPhase::ReadFunctions;
                 self.input.string().map(Event::Function)
             }
             opcode::SLOT_IMPORT if self.dialect.reads(Dialect::Valkey9) => self.slot_import(),
@@ -393,9 +393,9 @@ impl<'r> Reader<'r> {
     fn entry(&mut self, kind: u8, attributes: Attributes) -> Result<Event, RdbError> {
         let Attributes { expire_at_ms, usage, supplement } = attributes;
         self.kind = Some(kind);
-        self.doing = Doing::ReadKey;
+        self.doing = ReadPhase::ReadKey;
         let key = self.input.string()?;
-        self.doing = Doing::ReadObjectValue;
+        self.doing = ReadPhase::ReadObjectValue;
         self.key = Some(key);
         let mut value = match self.decoder().value(kind) {
             Err(RdbError::Unsupported { what, .. }) => {
@@ -430,7 +430,7 @@ impl<'r> Reader<'r> {
     }
 
     fn module_aux(&mut self) -> Result<Event, RdbError> {
-        self.doing = Doing::ReadModuleAux;
+        self.doing = ReadPhase::ReadModuleAux;
         let name = module::name(self.input.len()?);
         let (when_opcode, _when) = (self.input.len()?, self.input.len()?);
         if when_opcode != module::UINT {
@@ -444,7 +444,7 @@ impl<'r> Reader<'r> {
         if self.version < FIRST_WITH_CHECKSUM {
             return Ok(Checksum::Unchecked);
         }
-        self.doing = Doing::CheckSum;
+        self.doing = ReadPhase::CheckSum;
         if self.is_compressed() {
             // The frame has its own checksum, so the eight RDB checksum bytes are unused. Reading a ninth byte must hit
             // the end of the frame.

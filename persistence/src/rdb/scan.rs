@@ -6,15 +6,15 @@ use std::ops::Range;
 use keyspace::Type;
 use keyspace::compression::LENGTHS;
 
-use super::decode::{Form, Value};
+use super::decode::{RdbType, Value};
 use super::encode::{EncodeOptions, Encoder};
 use super::error::RdbError;
 use super::format::kind;
 use super::input::Input;
-use super::raw::{Footprint, PART_BYTES, RawForm};
-use super::reader::{Attributes, Event, Head, ReadOptions, Reader, Usage};
+use super::raw::{Footprint, PART_BYTES, RawEncoding};
+use super::reader::{Attributes, Event, RecordStart, ReadOptions, Reader, AccessInfo};
 use super::types::hash::TEMPLATE_KINDS;
-use super::walk::{Field, Layout, Walk};
+use super::walk::{Field, Layout, ValueWalker};
 
 /// Values larger than this are not buffered, provided that they can be reread from the file.
 const SMALL_BYTES_MAX: u64 = 1 << 20;
@@ -25,9 +25,9 @@ const MODULE_BYTES_MAX: u64 = 16 << 20;
 
 pub struct Scanner<'r> {
     reader: Reader<'r>,
-    pass: Pass<'r>,
+    pass: ScanMode<'r>,
     value: Vec<u8>,
-    /// The result of [`Pass::Checking`] for the current value, if it is large and could be decoded in little memory.
+    /// The result of [`ScanMode::Checking`] for the current value, if it is large and could be decoded in little memory.
     checked: Option<Checked>,
 }
 
@@ -35,23 +35,23 @@ type Checked = Result<Option<Footprint>, RdbError>;
 
 /// What a scanner does with large values.
 #[derive(Clone, Copy)]
-pub enum Pass<'r> {
+pub enum ScanMode<'r> {
     Skipping,
     /// Decode them during the scan, for [`RawKey::check`].
     Checking,
     /// Use these results from an earlier pass, in order. The input must omit the bytes of these values.
-    Without(&'r [Large]),
+    Without(&'r [LargeValueInfo]),
 }
 
 /// The location and metadata of a large value, recorded for a later pass.
-pub struct Large {
+pub struct LargeValueInfo {
     pub range: Range<u64>,
-    form: RawForm,
-    body: Body<'static>,
+    form: RawEncoding,
+    body: ValueBody<'static>,
     bytes: u64,
 }
 
-pub enum Scanned<'s> {
+pub enum ScannedRecord<'s> {
     Key(RawKey<'s>),
     /// A record other than a key.
     Other(Event),
@@ -60,9 +60,9 @@ pub enum Scanned<'s> {
 pub struct RawKey<'s> {
     pub key: Vec<u8>,
     pub expire_at_ms: Option<i64>,
-    pub usage: Usage,
-    pub form: RawForm,
-    pub body: Body<'s>,
+    pub usage: AccessInfo,
+    pub form: RawEncoding,
+    pub body: ValueBody<'s>,
     /// Where the value is in the file.
     pub range: Range<u64>,
     /// The size of the value, with strings at their uncompressed length.
@@ -77,7 +77,7 @@ impl RawKey<'_> {
     /// no server loads. `damaged` converts a decoding error.
     pub fn check<E>(&self, damaged: impl FnOnce(&RdbError) -> E) -> Result<Option<Footprint>, E> {
         match (self.body, self.checked) {
-            (Body::Small(value), _) if self.form.is_supported() => {
+            (ValueBody::Small(value), _) if self.form.is_supported() => {
                 self.form.check(&self.key, value, &self.supplement).map_err(|error| damaged(&error))
             }
             (_, Some(checked)) => checked.as_ref().copied().map_err(damaged),
@@ -87,7 +87,7 @@ impl RawKey<'_> {
 
     /// Calls `visit` with the value, if it is a string that `value-compression` applies to.
     pub fn with_compressible(&self, visit: impl FnOnce(&[u8])) -> Result<(), RdbError> {
-        if let (Body::Small(value), Some(Type::String)) = (self.body, self.form.value_type())
+        if let (ValueBody::Small(value), Some(Type::String)) = (self.body, self.form.value_type())
             && self.bytes >= *LENGTHS.start() as u64
             && let Some(entry) = self.form.entry(&self.key, value, &self.supplement)?
             && let Some(string) = entry.compressible()
@@ -97,19 +97,19 @@ impl RawKey<'_> {
         Ok(())
     }
 
-    pub fn large(&self) -> Option<Large> {
+    pub fn large(&self) -> Option<LargeValueInfo> {
         let body = match self.body {
-            Body::Small(_) => return None,
-            Body::Parts => Body::Parts,
-            Body::Stream { tail_at } => Body::Stream { tail_at },
-            Body::Whole => Body::Whole,
+            ValueBody::Small(_) => return None,
+            ValueBody::Parts => ValueBody::Parts,
+            ValueBody::Stream { tail_at } => ValueBody::Stream { tail_at },
+            ValueBody::Whole => ValueBody::Whole,
         };
-        Some(Large { range: self.range.clone(), form: self.form, body, bytes: self.bytes })
+        Some(LargeValueInfo { range: self.range.clone(), form: self.form, body, bytes: self.bytes })
     }
 }
 
 #[derive(Clone, Copy)]
-pub enum Body<'s> {
+pub enum ValueBody<'s> {
     Small(&'s [u8]),
     /// A large collection, which [`raw_parts`](crate::rebuild::raw_parts) can read.
     Parts,
@@ -122,8 +122,8 @@ pub enum Body<'s> {
 }
 
 impl<'r> Scanner<'r> {
-    pub fn new(file: &'r mut dyn Read, pass: Pass<'r>) -> Scanner<'r> {
-        let verify_checksum = !matches!(pass, Pass::Without([_, ..]));
+    pub fn new(file: &'r mut dyn Read, pass: ScanMode<'r>) -> Scanner<'r> {
+        let verify_checksum = !matches!(pass, ScanMode::Without([_, ..]));
         let options = ReadOptions { skip_unsupported: true, verify_checksum, ..ReadOptions::default() };
         Scanner { reader: Reader::new(file, options), pass, value: Vec::new(), checked: None }
     }
@@ -134,22 +134,22 @@ impl<'r> Scanner<'r> {
     }
 
     /// Returns the next record. Must not be called after an error or [`Event::Eof`].
-    pub fn scan(&mut self) -> Result<Scanned<'_>, RdbError> {
+    pub fn scan(&mut self) -> Result<ScannedRecord<'_>, RdbError> {
         let (kind, Attributes { expire_at_ms, usage, supplement }) = match self.reader.head()? {
-            Head::Key { kind, attributes } => (kind, attributes),
-            Head::Other(event) => return Ok(Scanned::Other(event)),
+            RecordStart::Key { kind, attributes } => (kind, attributes),
+            RecordStart::Other(event) => return Ok(ScannedRecord::Other(event)),
         };
         let (dialect, key) = (self.reader.dialect(), self.reader.input.string()?);
         let supplement = supplement.and_then(|field| supplement_of(&key, &field)).unwrap_or_default();
         let start = self.reader.input.offset();
         self.value.clear();
         self.checked = None;
-        let mut form = RawForm { form: Form { kind, module_id: None }, dialect };
-        let (large, bytes) = if let Pass::Without([next, rest @ ..]) = self.pass
+        let mut form = RawEncoding { form: RdbType { kind, module_id: None }, dialect };
+        let (large, bytes) = if let ScanMode::Without([next, rest @ ..]) = self.pass
             && next.range.start == start
         {
             self.reader.input.note_gap(next.range.end - start);
-            (self.pass, form) = (Pass::Without(rest), next.form);
+            (self.pass, form) = (ScanMode::Without(rest), next.form);
             (Some(next.body), next.bytes)
         } else if TEMPLATE_KINDS.contains(&kind) {
             form.form.kind = self.copy_without_template(kind)?;
@@ -162,40 +162,40 @@ impl<'r> Scanner<'r> {
                 None => self.walk_whole(&mut form, &supplement)?,
             }
         };
-        let (body, checked) = (large.unwrap_or(Body::Small(&self.value)), self.checked.as_ref());
+        let (body, checked) = (large.unwrap_or(ValueBody::Small(&self.value)), self.checked.as_ref());
         let range = start..self.reader.input.offset();
-        Ok(Scanned::Key(RawKey { key, expire_at_ms, usage, form, body, range, bytes, supplement, checked }))
+        Ok(ScannedRecord::Key(RawKey { key, expire_at_ms, usage, form, body, range, bytes, supplement, checked }))
     }
 
     /// Reads a value that cannot be split. Returns its body (`None` for a small value) and its size.
     fn walk_whole(
         &mut self,
-        form: &mut RawForm,
+        form: &mut RawEncoding,
         supplement: &[u8],
-    ) -> Result<(Option<Body<'static>>, u64), RdbError> {
+    ) -> Result<(Option<ValueBody<'static>>, u64), RdbError> {
         let small_bytes_max = if self.reader.is_compressed() { u64::MAX } else { SMALL_BYTES_MAX };
-        let is_decoded = form.form.kind == kind::MODULE_2 && matches!(self.pass, Pass::Checking);
+        let is_decoded = form.form.kind == kind::MODULE_2 && matches!(self.pass, ScanMode::Checking);
         let copied_bytes_max = small_bytes_max.max(if is_decoded { MODULE_BYTES_MAX } else { 0 });
-        let mut walk = Walk::new(&mut self.reader.input, &mut self.value, copied_bytes_max);
+        let mut walk = ValueWalker::new(&mut self.reader.input, &mut self.value, copied_bytes_max);
         walk.value(form.form.kind, form.dialect)?;
         form.form.module_id = walk.module_id;
         let (bytes, is_large) = (walk.bytes, walk.bytes > small_bytes_max);
         if is_large && walk.is_copied() && form.is_supported() {
             self.check(|value| form.decode(value, supplement));
         }
-        Ok((is_large.then_some(Body::Whole), bytes))
+        Ok((is_large.then_some(ValueBody::Whole), bytes))
     }
 
     /// Like [`Scanner::walk_whole`], but item by item. For a large value, `self.value` buffers only the unchecked
     /// items.
     fn walk_items(
         &mut self,
-        form: RawForm,
+        form: RawEncoding,
         head: &[Field],
         item: &[Field],
         supplement: &[u8],
-    ) -> Result<(Option<Body<'static>>, u64), RdbError> {
-        let mut walk = Walk::new(&mut self.reader.input, &mut self.value, u64::MAX);
+    ) -> Result<(Option<ValueBody<'static>>, u64), RdbError> {
+        let mut walk = ValueWalker::new(&mut self.reader.input, &mut self.value, u64::MAX);
         walk.fields(head)?;
         let (count_at, total) = (walk.copy.len(), walk.len()?);
         let (items_at, mut bytes) = (walk.copy.len(), walk.bytes);
@@ -211,7 +211,7 @@ impl<'r> Scanner<'r> {
                 self.value.truncate(items_at);
                 (count, part_end) = (0, bytes.saturating_add(PART_BYTES));
             }
-            let mut walk = Walk::new(&mut self.reader.input, &mut self.value, ITEM_BYTES_MAX);
+            let mut walk = ValueWalker::new(&mut self.reader.input, &mut self.value, ITEM_BYTES_MAX);
             walk.fields(item)?;
             (count, bytes) = (count + 1, bytes.saturating_add(walk.bytes));
             has_small_items &= walk.is_copied();
@@ -219,26 +219,26 @@ impl<'r> Scanner<'r> {
         let (items_end, tail_at) = (self.value.len(), self.reader.input.offset());
         let is_stream = matches!(Layout::of(form.form.kind, form.dialect), Some(Layout::Stream));
         if is_stream {
-            let mut walk = Walk::new(&mut self.reader.input, &mut self.value, ITEM_BYTES_MAX);
+            let mut walk = ValueWalker::new(&mut self.reader.input, &mut self.value, ITEM_BYTES_MAX);
             walk.stream_tail(form.form.kind)?;
             bytes = bytes.saturating_add(walk.bytes);
             has_small_items &= walk.is_copied();
         }
         if bytes <= SMALL_BYTES_MAX || !has_small_items {
             self.checked = None;
-            return Ok(((!has_small_items).then_some(Body::Whole), bytes));
+            return Ok(((!has_small_items).then_some(ValueBody::Whole), bytes));
         }
         self.check(|value| part(&value[..items_end], count));
         if is_stream {
             self.check(|value| Ok(form.decode_tail(&value[items_end..], supplement)?.1));
         }
-        Ok((Some(if is_stream { Body::Stream { tail_at } } else { Body::Parts }), bytes))
+        Ok((Some(if is_stream { ValueBody::Stream { tail_at } } else { ValueBody::Parts }), bytes))
     }
 
     /// Decodes one part, and adds its footprint to `checked`. An error is stored instead of returned, because the
     /// caller may skip this key.
     fn check(&mut self, decode: impl FnOnce(&[u8]) -> Result<Option<Value>, RdbError>) {
-        if matches!(self.pass, Pass::Checking)
+        if matches!(self.pass, ScanMode::Checking)
             && let Ok(sum) = self.checked.get_or_insert(Ok(None))
         {
             match decode(&self.value) {

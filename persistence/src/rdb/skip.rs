@@ -6,7 +6,7 @@ use super::dialect::Dialect;
 use super::error::RdbError;
 use super::format::kind;
 use super::input::Input;
-use super::walk::Walk;
+use super::walk::ValueWalker;
 
 impl<R: Read> Input<R> {
     /// Skips the rest of a value whose type and module ID were read. Returns false if its end cannot be found.
@@ -16,11 +16,11 @@ impl<R: Read> Input<R> {
             kind::MODULE_PRE_GA => Ok(false),
             // The codec has already consumed the whole value.
             kind::BITMAP => Ok(true),
-            _ => Walk::new(self, &mut Vec::new(), 0).value(kind, dialect).map(|()| true),
+            _ => ValueWalker::new(self, &mut Vec::new(), 0).value(kind, dialect).map(|()| true),
         }
     }
 
     pub(super) fn skip_module_value(&mut self) -> Result<(), RdbError> {
-        Walk::new(self, &mut Vec::new(), 0).module_data()
+        ValueWalker::new(self, &mut Vec::new(), 0).module_data()
     }
 }

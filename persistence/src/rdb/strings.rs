@@ -17,16 +17,16 @@ pub(super) enum LenOrEncoding {
 
 /// A string as it is stored in the file.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Stored {
+pub(crate) enum StoredString {
     Int(i64),
     Bytes(Vec<u8>),
 }
 
-impl Stored {
+impl StoredString {
     pub(crate) fn into_bytes(self) -> Vec<u8> {
         match self {
-            Stored::Int(value) => value.to_string().into_bytes(),
-            Stored::Bytes(bytes) => bytes,
+            StoredString::Int(value) => value.to_string().into_bytes(),
+            StoredString::Bytes(bytes) => bytes,
         }
     }
 }
@@ -56,9 +56,9 @@ impl<R: Read> Input<R> {
     }
 
     /// Reads a string. If it is stored as an integer, returns the integer.
-    pub(crate) fn stored(&mut self) -> Result<Stored, RdbError> {
+    pub(crate) fn stored(&mut self) -> Result<StoredString, RdbError> {
         match self.len_or_encoding()? {
-            LenOrEncoding::Len(len) => self.bytes(len).map(Stored::Bytes),
+            LenOrEncoding::Len(len) => self.bytes(len).map(StoredString::Bytes),
             LenOrEncoding::Encoding(encoding) => self.encoded(encoding),
         }
     }
@@ -79,12 +79,12 @@ impl<R: Read> Input<R> {
     }
 
     #[inline]
-    fn encoded(&mut self, encoding: u8) -> Result<Stored, RdbError> {
+    fn encoded(&mut self, encoding: u8) -> Result<StoredString, RdbError> {
         Ok(match encoding {
-            encoding::INT8 => Stored::Int(i64::from(i8::from_le_bytes(self.array()?))),
-            encoding::INT16 => Stored::Int(i64::from(i16::from_le_bytes(self.array()?))),
-            encoding::INT32 => Stored::Int(i64::from(i32::from_le_bytes(self.array()?))),
-            encoding::LZF => Stored::Bytes(self.compressed()?),
+            encoding::INT8 => StoredString::Int(i64::from(i8::from_le_bytes(self.array()?))),
+            encoding::INT16 => StoredString::Int(i64::from(i16::from_le_bytes(self.array()?))),
+            encoding::INT32 => StoredString::Int(i64::from(i32::from_le_bytes(self.array()?))),
+            encoding::LZF => StoredString::Bytes(self.compressed()?),
             _ => return Err(self.corrupt("Unknown RDB string encoding type")),
         })
     }
@@ -100,7 +100,7 @@ impl<R: Read> Input<R> {
     }
 
     pub(crate) fn string(&mut self) -> Result<Vec<u8>, RdbError> {
-        self.stored().map(Stored::into_bytes)
+        self.stored().map(StoredString::into_bytes)
     }
 
     /// Reads a score in the `ZSET` encoding: a length byte and decimal text. Lengths 253 to 255 encode NaN and the

@@ -16,7 +16,7 @@ use super::error::RdbError;
 use super::format::opcode;
 use super::input::Input;
 use super::types::Codec;
-use crate::pieces::Pieces;
+use crate::pieces::StreamingBuffer;
 
 /// The name of the AUX field, also used as the marker in a DUMP payload.
 pub(super) const SUPPLEMENT: &[u8; 12] = b"balas-stream";
@@ -30,7 +30,7 @@ impl Encoder {
 
     /// Appends the AUX field with the supplement, if the value needs one.
     #[inline]
-    pub(super) fn supplement_field(&self, out: &mut Pieces<'_, '_>, key: &[u8], value: &ValueRef<'_>) {
+    pub(super) fn supplement_field(&self, out: &mut StreamingBuffer<'_, '_>, key: &[u8], value: &ValueRef<'_>) {
         let Some(supplement) = self.supplement(value) else { return };
         let mut name = Vec::new();
         self.string(&mut name, key);

@@ -81,7 +81,7 @@ impl Layout {
 }
 
 /// Steps through an encoded value without decoding it, measuring it and optionally copying its bytes.
-pub(super) struct Walk<'w, R> {
+pub(super) struct ValueWalker<'w, R> {
     input: &'w mut Input<R>,
     /// Gets the bytes that are read, as long as `bytes` is at most `copied_bytes_max`.
     pub copy: &'w mut Vec<u8>,
@@ -91,9 +91,9 @@ pub(super) struct Walk<'w, R> {
     pub module_id: Option<u64>,
 }
 
-impl<'w, R: Read> Walk<'w, R> {
+impl<'w, R: Read> ValueWalker<'w, R> {
     pub(super) fn new(input: &'w mut Input<R>, copy: &'w mut Vec<u8>, copied_bytes_max: u64) -> Self {
-        Walk { input, copy, copied_bytes_max, bytes: 0, module_id: None }
+        ValueWalker { input, copy, copied_bytes_max, bytes: 0, module_id: None }
     }
 
     pub(super) fn is_copied(&self) -> bool {

@@ -25,7 +25,7 @@ pub(crate) const JSON_FIELD: &str = "balas-json";
 
 /// The state of the server when it saves a file.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct SavedBy {
+pub struct SaveMetadata {
     /// The server's own dialect. It is recorded as the producer even if this file is encoded in another dialect.
     pub dialect: Dialect,
     /// The current time in seconds since the Unix epoch.
@@ -65,7 +65,7 @@ impl<W: Write> Writer<W> {
     }
 
     /// Writes the AUX fields that Redis writes at the start of every file.
-    pub fn saved_by(&mut self, info: &SavedBy) -> io::Result<()> {
+    pub fn saved_by(&mut self, info: &SaveMetadata) -> io::Result<()> {
         let (name, version) = info.dialect.producer();
         self.aux(name.as_bytes(), version.as_bytes())?;
         let mut number = |name: &str, value: i128| self.aux(name.as_bytes(), value.to_string().as_bytes());

@@ -1,4 +1,4 @@
-//! The file operations of the AOF, as a trait. [`Disk`] uses the file system, [`View`] only reads it, and
+//! The file operations of the AOF, as a trait. [`Disk`] uses the file system, [`OverlayStorage`] only reads it, and
 //! `tests/support/memory.rs` simulates crashes.
 //!
 //! File names are relative to the data directory, with at most one subdirectory: `appendonlydir/x.aof`.
@@ -13,7 +13,7 @@ mod view;
 pub use disk::{Disk, finished_syncs, parent_folder, sync_folder};
 pub use replace::{TemporaryFile, write_atomically};
 pub(crate) use view::grows_beyond;
-pub use view::{View, ViewFile};
+pub use view::{OverlayStorage, OverlayFile};
 
 use std::io::{self, Read, Write};
 

@@ -14,7 +14,7 @@ use super::{Disk, Storage, StorageFile, folder_of};
 /// **Invariant:** a file keeps the contents and length that it had on first access, even if the server appends to it,
 /// replaces it or removes it.
 #[derive(Clone)]
-pub struct View {
+pub struct OverlayStorage {
     disk: Disk,
     /// The files accessed or changed so far. `None` marks a file that does not exist.
     files: Arc<Mutex<BTreeMap<String, Option<Contents>>>>,
@@ -23,20 +23,20 @@ pub struct View {
 #[derive(Clone)]
 enum Contents {
     OnDisk { file: Arc<File>, len: u64 },
-    Written(ViewFile),
+    Written(OverlayFile),
 }
 
-/// A file that exists only in a [`View`].
+/// A file that exists only in a [`OverlayStorage`].
 #[derive(Clone, Default)]
-pub struct ViewFile(Arc<Mutex<Vec<u8>>>);
+pub struct OverlayFile(Arc<Mutex<Vec<u8>>>);
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl View {
-    pub fn of(disk: Disk) -> View {
-        View { disk, files: Arc::default() }
+impl OverlayStorage {
+    pub fn of(disk: Disk) -> OverlayStorage {
+        OverlayStorage { disk, files: Arc::default() }
     }
 
     fn find(&self, name: &str) -> io::Result<Option<Contents>> {
@@ -75,16 +75,16 @@ pub(crate) fn grows_beyond(file: &File, len: u64) -> bool {
     })
 }
 
-impl Storage for View {
-    type File = ViewFile;
+impl Storage for OverlayStorage {
+    type File = OverlayFile;
 
-    fn create(&self, name: &str) -> io::Result<ViewFile> {
-        let file = ViewFile::default();
+    fn create(&self, name: &str) -> io::Result<OverlayFile> {
+        let file = OverlayFile::default();
         self.set(name, Some(Contents::Written(file.clone())));
         Ok(file)
     }
 
-    fn append(&self, name: &str) -> io::Result<ViewFile> {
+    fn append(&self, name: &str) -> io::Result<OverlayFile> {
         match self.find(name)? {
             None => self.create(name),
             Some(Contents::Written(file)) => Ok(file),
@@ -164,7 +164,7 @@ impl Read for ReaderAt {
     }
 }
 
-impl Write for ViewFile {
+impl Write for OverlayFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         lock(&self.0).write(bytes)
     }
@@ -174,12 +174,12 @@ impl Write for ViewFile {
     }
 }
 
-impl StorageFile for ViewFile {
+impl StorageFile for OverlayFile {
     fn sync(&mut self) -> io::Result<()> {
         Ok(())
     }
 
-    fn duplicate(&self) -> ViewFile {
+    fn duplicate(&self) -> OverlayFile {
         self.clone()
     }
 
@@ -197,7 +197,7 @@ mod tests {
     #[test]
     fn a_file_stays_as_it_was_found_and_the_folder_is_not_changed() {
         let folder = TempFolder::new();
-        let (disk, view) = (Disk::new(&*folder), View::of(Disk::new(&*folder)));
+        let (disk, view) = (Disk::new(&*folder), OverlayStorage::of(Disk::new(&*folder)));
         let text = |mut file: Box<dyn Read + Send>| io::read_to_string(&mut file).unwrap();
         for name in ["grows", "goes", "stays"] {
             disk.create(name).unwrap().write_all(b"abc").unwrap();

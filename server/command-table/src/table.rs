@@ -4,7 +4,7 @@ use crate::docs::Docs;
 use crate::row::Row;
 use crate::spec::{Flags, Spec};
 use foldhash::HashMap;
-use persistence::aof::wrapped::Plan;
+use persistence::aof::wrapped::WrappedCommand;
 use protocol::Argv;
 use std::sync::OnceLock;
 
@@ -196,7 +196,7 @@ impl CommandTable {
             if argv.len() > 1 { command.subcommand(argv.get(1)).unwrap_or(command) } else { command };
         let is_hidden =
             called.has(Flags::RUNS_SCRIPT) || called.has(Flags::ADMIN) && !called.has(Flags::CHANGES_NOTHING);
-        (!is_hidden || Plan::of(argv).is_some()).then_some(command)
+        (!is_hidden || WrappedCommand::of(argv).is_some()).then_some(command)
     }
 
     /// Finds a command by its full name, like `config|get`.

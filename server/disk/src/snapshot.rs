@@ -38,7 +38,7 @@ use os::{clock, log};
 use pace::delay_keys;
 use parking_lot::Mutex;
 use persistence::index_catalog::{Catalog, GRAPH_FIELD};
-use persistence::rdb::{Dialect, SavedBy};
+use persistence::rdb::{Dialect, SaveMetadata};
 use scripting::{LibrarySet, Scripts};
 use session::{Exclusive, Gate, Mailboxes, Shared};
 use stats::Stats;
@@ -204,7 +204,7 @@ impl Disk {
 struct SnapshotContext {
     settings: Arc<Settings>,
     dialect: Dialect,
-    head: SavedBy,
+    head: SaveMetadata,
     libraries: Arc<LibrarySet>,
     indexes: Catalog,
     restore_note: Option<Vec<u8>>,

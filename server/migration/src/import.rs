@@ -7,7 +7,7 @@ use crate::link::{Link, Message, TICK_MS, USAGE};
 use crate::readers::{Backoff, Throttle};
 use cluster_bus::Stage;
 use os::{Socket, clock, log};
-use persistence::aof::wrapped::Plan;
+use persistence::aof::wrapped::WrappedCommand;
 use protocol::{Argv, Slot};
 use replication::{EntryKind, LogEntry};
 use scripting::LibrarySet;
@@ -427,7 +427,7 @@ impl Import<'_> {
             let is = |name: &[u8]| argv.name().eq_ignore_ascii_case(name);
             let slot = match (LogEntry { argv, in_transaction: false }).kind() {
                 EntryKind::Slot(slot)
-                    if task.job.slots.contains(slot) && (!is(b"EVAL") || Plan::of(argv).is_some()) =>
+                    if task.job.slots.contains(slot) && (!is(b"EVAL") || WrappedCommand::of(argv).is_some()) =>
                 {
                     Some(slot)
                 }

@@ -9,7 +9,7 @@ use crate::walk::walk;
 use keyspace::access::{lfu_counter, lru_idle_ms};
 use keyspace::table::Item;
 use os::data_clock;
-use persistence::rdb::Usage;
+use persistence::rdb::AccessInfo;
 use protocol::number::parse_u64;
 use protocol::{Argv, Slot};
 use store::encode_syncslots;
@@ -39,7 +39,7 @@ impl JobContext<'_> {
         let db = self.data.keyspace().db(parse_u64(words.next()?)? as usize)?;
         while let Some(key) = words.next() {
             let [freq, idle_s @ ..] = <[u8; 5]>::try_from(words.next()?).ok()?;
-            let usage = Usage { idle_s: Some(u32::from_be_bytes(idle_s).into()), freq: Some(freq) };
+            let usage = AccessInfo { idle_s: Some(u32::from_be_bytes(idle_s).into()), freq: Some(freq) };
             let slot = Some(Slot::of(key)).filter(|slot| self.job.slots.contains(*slot))?;
             if db.key_count(slot) > 0 {
                 db.lock(slot).get_and_touch(key, |_| usage.access(policy, now_ms));

@@ -4,7 +4,7 @@
 use crate::job::Failure;
 use crate::stream::CommandBuffer;
 use os::work_memory::{Charge, QUEUED};
-use persistence::aof::wrapped::Plan;
+use persistence::aof::wrapped::WrappedCommand;
 use protocol::number::parse_u64;
 use protocol::{Argv, SLOT_COUNT, Slot};
 use replication::{EntryKind, LogEntry};
@@ -129,7 +129,7 @@ impl<'l> PendingWrites<'l> {
 /// Extracts SPEXPIREAT from the EVAL wrapper that lets older servers ignore it. A target without that command must fail
 /// instead.
 fn unwrapped_expiry(argv: Argv<'_>) -> Option<Vec<u8>> {
-    let plan = Plan::of(argv).filter(|plan| plan.first.as_argv().name() == b"SPEXPIREAT")?;
+    let plan = WrappedCommand::of(argv).filter(|plan| plan.first.as_argv().name() == b"SPEXPIREAT")?;
     let mut command = Vec::new();
     protocol::reply::write_command(&mut command, plan.first.as_argv().iter());
     Some(command)

@@ -25,7 +25,7 @@ use crate::{Replication, replica_label};
 use command_table::table;
 use os::{clock, log};
 use parking_lot::Mutex;
-use persistence::rdb::{Feature, UnfitKey};
+use persistence::rdb::{Feature, IncompatibleKey};
 use persistence::{Dialect, Fork};
 use protocol::json_rules::{self, Rules};
 use protocol::{Argv, Module, Modules};
@@ -48,9 +48,9 @@ const PROVEN_MAX: usize = 1024;
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum IncompatibleReplica {
     #[error("the {}, which {} cannot read", describe(.unfit), .dialect.server())]
-    Value { unfit: UnfitKey, dialect: Dialect },
+    Value { unfit: IncompatibleKey, dialect: Dialect },
     #[error("the {}, which need {}, and earlier full syncs have failed", describe(.0), .0.feature.servers())]
-    ProbablyValue(UnfitKey),
+    ProbablyValue(IncompatibleKey),
     #[error("the master of this server uses {command}, which {} cannot apply", .dialect.server())]
     Command { command: String, dialect: Dialect },
     #[error("the {0}, which this replica lacks")]
@@ -67,7 +67,7 @@ pub struct ModuleKey {
     module: Module,
 }
 
-fn describe(unfit: &UnfitKey) -> String {
+fn describe(unfit: &IncompatibleKey) -> String {
     unfit.feature.describe(log::key(&unfit.key))
 }
 

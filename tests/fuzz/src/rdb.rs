@@ -2,15 +2,15 @@
 
 use crate::values;
 use balas_tests::mutate::{FOOTER_BYTES, with_footer};
-use persistence::rdb::{Event, Pass, ReadOptions, Reader, Scanned, Scanner, has_magic, restore};
+use persistence::rdb::{Event, ScanMode, ReadOptions, Reader, ScannedRecord, Scanner, has_magic, restore};
 
 pub fn check(input: &[u8]) {
     let mut rng = fastrand::Rng::with_seed(input.len() as u64);
     let limits = values::limits(&mut rng);
     if has_magic(input) {
         let mut file = input;
-        let mut scanner = Scanner::new(&mut file, Pass::Checking);
-        while !matches!(scanner.scan(), Ok(Scanned::Other(Event::Eof(_))) | Err(_)) {}
+        let mut scanner = Scanner::new(&mut file, ScanMode::Checking);
+        while !matches!(scanner.scan(), Ok(ScannedRecord::Other(Event::Eof(_))) | Err(_)) {}
         let mut reader = Reader::new(input, ReadOptions { limits, ..ReadOptions::default() });
         loop {
             match reader.next() {

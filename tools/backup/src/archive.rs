@@ -7,7 +7,7 @@ use crate::storage::{Location, OpenFile, Section, if_found};
 use client::{Address, printable};
 use common::progress::counted;
 use persistence::gzip::skip_padding;
-use persistence::rdb::{Large, Pass};
+use persistence::rdb::{LargeValueInfo, ScanMode};
 use protocol::SLOT_COUNT;
 use protocol::slot_set::SlotSet;
 use records::{DatabaseMap, End, ReadError, Record};
@@ -249,25 +249,25 @@ impl RdbFile {
         input: &mut dyn Read,
         visit: impl FnMut(Record<'_>) -> Result<(), ReadError>,
     ) -> Result<End, Error> {
-        self.scan(input, Pass::Checking, visit)
+        self.scan(input, ScanMode::Checking, visit)
     }
 
     /// Like [`RdbFile::read`], but skips the `large` values found by an earlier pass.
     pub fn read_without(
         &self,
-        large: &[Large],
+        large: &[LargeValueInfo],
         visit: impl FnMut(Record<'_>) -> Result<(), ReadError>,
     ) -> Result<End, Error> {
         let starts = [0].into_iter().chain(large.iter().map(|value| value.range.end));
         let ends = large.iter().map(|value| value.range.start).chain([self.bytes]);
         let sections = starts.zip(ends).map(|(start, end)| self.section(start..end));
-        self.scan(&mut Joined(sections.collect()), Pass::Without(large), visit)
+        self.scan(&mut Joined(sections.collect()), ScanMode::Without(large), visit)
     }
 
     pub(crate) fn scan(
         &self,
         input: &mut dyn Read,
-        pass: Pass<'_>,
+        pass: ScanMode<'_>,
         mut visit: impl FnMut(Record<'_>) -> Result<(), ReadError>,
     ) -> Result<End, Error> {
         let mut visit = |record: Record<'_>| record.mapped(self.map).map_or(Ok(()), &mut visit);

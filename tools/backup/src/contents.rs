@@ -10,7 +10,7 @@ use keyspace::Type;
 use keyspace::compression::DictionaryContent;
 use keyspace::types::{LARGE_BYTES, allocated};
 use persistence::index_catalog::{self, Catalog};
-use persistence::rdb::{Body, Checksum, Footprint, Large, RawForm, library};
+use persistence::rdb::{ValueBody, Checksum, Footprint, LargeValueInfo, RawEncoding, library};
 use protocol::SLOT_COUNT;
 use protocol::slot_set::SlotSet;
 use records::{Key, ReadError, Record, Selection};
@@ -50,7 +50,7 @@ pub(crate) struct Contents {
     pub slots: Vec<SlotUse>,
     pub last_db: u64,
     /// Each value encoding found, with the first key that uses it.
-    pub forms: Vec<(RawForm, Vec<u8>)>,
+    pub forms: Vec<(RawEncoding, Vec<u8>)>,
     /// The length of the longest payload for RESTORE, and its key.
     pub longest_payload: (u64, Vec<u8>),
     /// The code of each function library, by its name.
@@ -60,7 +60,7 @@ pub(crate) struct Contents {
     /// Whether a file may contain Redis or Valkey indexes, whose definitions cannot be read.
     pub has_stock_indexes: bool,
     /// The large values of each file, selected or not.
-    pub large: Vec<Vec<Large>>,
+    pub large: Vec<Vec<LargeValueInfo>>,
     /// The dictionaries of `value-compression`, by the numbers of their files.
     pub dictionaries: BTreeMap<usize, DictionaryContent>,
     /// The checksum of each file.
@@ -175,9 +175,9 @@ impl Contents {
         slot.expiring_keys += u64::from(raw.expire_at_ms.is_some());
         slot.memory.include(memory);
         match raw.body {
-            Body::Whole => slot.whole_bytes = slot.whole_bytes.max(raw.bytes),
-            Body::Stream { .. } => slot.stream_bytes = slot.stream_bytes.max(raw.bytes),
-            Body::Small(_) | Body::Parts => {}
+            ValueBody::Whole => slot.whole_bytes = slot.whole_bytes.max(raw.bytes),
+            ValueBody::Stream { .. } => slot.stream_bytes = slot.stream_bytes.max(raw.bytes),
+            ValueBody::Small(_) | ValueBody::Parts => {}
         }
         if raw.form.value_type() == Some(Type::String) && memory.bytes < LARGE_BYTES as u64 {
             slot.rounding_bytes += allocated(memory.bytes as usize) as u64 - memory.bytes;
@@ -187,8 +187,8 @@ impl Contents {
         if self.forms.iter().all(|(form, _)| *form != raw.form) {
             self.forms.push((raw.form, raw.key.clone()));
         }
-        let len = RawForm::payload_len(raw.range.end - raw.range.start, &raw.supplement);
-        if len > self.longest_payload.0 && matches!(raw.body, Body::Small(_) | Body::Whole) {
+        let len = RawEncoding::payload_len(raw.range.end - raw.range.start, &raw.supplement);
+        if len > self.longest_payload.0 && matches!(raw.body, ValueBody::Small(_) | ValueBody::Whole) {
             self.longest_payload = (len, raw.key.clone());
         }
         Ok(())

@@ -10,7 +10,7 @@ use keyspace::types::content::Content;
 use keyspace::types::hyperloglog;
 use keyspace::types::stream::{StreamId, StreamValue};
 use keyspace::{Object, Type};
-use persistence::rdb::{Body, Part, Payload, RawForm, RawKey, RdbError, Value};
+use persistence::rdb::{ValueBody, Part, Payload, RawEncoding, RawKey, RdbError, Value};
 use std::io::Read;
 use std::ops::Range;
 use twox_hash::XxHash3_128;
@@ -213,7 +213,7 @@ fn of_json(root: View<'_>, tuple: &mut Tuple) -> u128 {
 
 type Outcome = Result<Option<Summary>, RdbError>;
 
-fn of_small(form: RawForm, mut value: &[u8], supplement: &[u8], expire_at_ms: Option<i64>) -> Outcome {
+fn of_small(form: RawEncoding, mut value: &[u8], supplement: &[u8], expire_at_ms: Option<i64>) -> Outcome {
     if let Some(text) = form.plain_string(value) {
         let kind = Kind::Known(Type::String);
         let details = Details::default();
@@ -225,7 +225,7 @@ fn of_small(form: RawForm, mut value: &[u8], supplement: &[u8], expire_at_ms: Op
     Ok(digest.finish(known, expire_at_ms))
 }
 
-fn of_large(form: RawForm, value: &mut dyn Read, supplement: &[u8], expire_at_ms: Option<i64>) -> Outcome {
+fn of_large(form: RawEncoding, value: &mut dyn Read, supplement: &[u8], expire_at_ms: Option<i64>) -> Outcome {
     if let Some(known) = form.value_type() {
         let mut digest = Digest::default();
         form.read_parts(value, supplement, &mut |part| digest.add(part))?;
@@ -259,7 +259,7 @@ pub(crate) type Sections<'s> = &'s dyn Fn(Range<u64>) -> Box<dyn Read + 's>;
 /// Summarizes a key of a file. A large value is read once more.
 pub(crate) fn of_saved(raw: &RawKey<'_>, sections: Sections<'_>) -> Option<Summary> {
     or_unreadable(match raw.body {
-        Body::Small(value) => of_small(raw.form, value, &raw.supplement, raw.expire_at_ms),
+        ValueBody::Small(value) => of_small(raw.form, value, &raw.supplement, raw.expire_at_ms),
         _ => of_large(raw.form, &mut sections(raw.range.clone()), &raw.supplement, raw.expire_at_ms),
     })
 }

@@ -2,7 +2,7 @@
 
 use persistence::index_catalog::{self, Catalog};
 use persistence::rdb::format::{DICTIONARY_FIELD, RESTORE_FIELD};
-use persistence::rdb::{Checksum, Event, Pass, RawKey, RdbError, Scanned, Scanner};
+use persistence::rdb::{Checksum, Event, ScanMode, RawKey, RdbError, ScannedRecord, Scanner};
 use protocol::slot_set::SlotSet;
 use protocol::{Slot, glob};
 use std::io::Read;
@@ -87,7 +87,7 @@ pub struct End {
 /// Passes a file's records to `visit`. Skips keys outside `slots`, and keys in slots that Valkey was importing.
 pub fn read(
     file: &mut dyn Read,
-    pass: Pass<'_>,
+    pass: ScanMode<'_>,
     mut slots: SlotSet,
     visit: &mut dyn FnMut(Record<'_>) -> Result<(), ReadError>,
 ) -> Result<End, ReadError> {
@@ -96,7 +96,7 @@ pub fn read(
     let mut other_keys = 0;
     let checksum = loop {
         match scanner.scan()? {
-            Scanned::Key(raw) => {
+            ScannedRecord::Key(raw) => {
                 let slot = Slot::of(&raw.key);
                 if slots.contains(slot) {
                     visit(Record::Key(Key { db, slot, raw }))?;
@@ -104,25 +104,25 @@ pub fn read(
                     other_keys += 1;
                 }
             }
-            Scanned::Other(Event::SelectDb(selected)) => db = selected,
-            Scanned::Other(Event::Function(code)) => visit(Record::Library(code))?,
-            Scanned::Other(Event::Aux { name, value }) if name == index_catalog::AUX_FIELD => {
+            ScannedRecord::Other(Event::SelectDb(selected)) => db = selected,
+            ScannedRecord::Other(Event::Function(code)) => visit(Record::Library(code))?,
+            ScannedRecord::Other(Event::Aux { name, value }) if name == index_catalog::AUX_FIELD => {
                 Catalog::decode(&value).map(Record::Indexes).map(&mut *visit).transpose()?;
             }
-            Scanned::Other(Event::Aux { name, .. }) if name == RESTORE_FIELD => {
+            ScannedRecord::Other(Event::Aux { name, .. }) if name == RESTORE_FIELD => {
                 visit(Record::UnfinishedRestore)?
             }
-            Scanned::Other(Event::Aux { name, value }) if name == DICTIONARY_FIELD => {
+            ScannedRecord::Other(Event::Aux { name, value }) if name == DICTIONARY_FIELD => {
                 visit(Record::Dictionary(value))?
             }
-            Scanned::Other(Event::ModuleAux { name }) => visit(Record::ModuleData(name))?,
-            Scanned::Other(Event::SlotImport { ranges, .. }) => {
+            ScannedRecord::Other(Event::ModuleAux { name }) => visit(Record::ModuleData(name))?,
+            ScannedRecord::Other(Event::SlotImport { ranges, .. }) => {
                 let is_imported =
                     |slot: u64| ranges.iter().any(|&(first, last)| (first..=last).contains(&slot));
                 slots = slots.iter().filter(|slot| !is_imported(slot.get().into())).collect();
             }
-            Scanned::Other(Event::Eof(checksum)) => break checksum,
-            Scanned::Other(_) => {}
+            ScannedRecord::Other(Event::Eof(checksum)) => break checksum,
+            ScannedRecord::Other(_) => {}
         }
     };
     Ok(End { checksum, offset: scanner.offset(), other_keys })

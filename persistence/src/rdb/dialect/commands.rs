@@ -6,7 +6,7 @@ use crate::rdb::{backlens_in_payload, version_of};
 use protocol::number::parse_u64;
 
 /// The condition under which a command needs a newer dialect.
-enum New {
+enum Condition {
     Always,
     /// The options, which start at this position, include one of these words.
     Options(usize, &'static [&'static str]),
@@ -30,44 +30,44 @@ const VALKEY: &[Dialect] = &[Valkey9];
 const REFERENCES: &[&str] = &["KEEPREF", "DELREF", "ACKED", "IDMP", "IDMPAUTO"];
 
 /// The replicated command forms that Redis 7.0 lacks, each with the oldest dialects that support it.
-const TABLE: &[(&str, New, &[Dialect])] = &[
-    ("HPEXPIREAT", New::Always, FIELD_EXPIRY),
-    ("HPEXPIREAT", New::AfterFields(1), REDIS),
-    ("HPEXPIREAT", New::LateTime, VALKEY),
-    ("HPERSIST", New::Always, FIELD_EXPIRY),
-    ("HPERSIST", New::OtherKeyword, VALKEY),
-    ("HSETEX", New::Always, BOTH),
-    ("HSETEX", New::Options(2, &["NX", "XX"]), VALKEY),
-    ("HSETEX", New::AfterFields(2), REDIS),
-    ("HSETEX", New::LateTime, VALKEY),
-    ("HGETDEL", New::Always, BOTH),
-    ("HGETDEL", New::OtherKeyword, VALKEY),
-    ("MSETEX", New::Always, BOTH),
-    ("SET", New::Options(3, &["IFEQ"]), BOTH),
-    ("SET", New::Options(3, &["IFNE", "IFDEQ", "IFDNE"]), REDIS),
-    ("DELEX", New::Always, REDIS),
-    ("BITOP", New::Argument(1, &["DIFF", "DIFF1", "ANDOR", "ONE"]), REDIS),
-    ("ZUNIONSTORE", New::Options(5, &["COUNT"]), REDIS),
-    ("ZINTERSTORE", New::Options(5, &["COUNT"]), REDIS),
-    ("XADD", New::Options(2, REFERENCES), REDIS),
-    ("XTRIM", New::Options(2, REFERENCES), REDIS),
-    ("XDELEX", New::Always, REDIS),
-    ("XACKDEL", New::Always, REDIS),
-    ("XNACK", New::Always, REDIS),
-    ("XCFGSET", New::Always, REDIS),
-    ("XIDMPRECORD", New::Always, REDIS),
-    ("TRIMSLOTS", New::Always, REDIS),
-    ("BITCONVERT", New::Always, &[Redis812]),
-    ("BITROAROP", New::Always, &[Redis812]),
-    ("SADDEX", New::Always, &[Redis812]),
-    ("SPEXPIREAT", New::Always, &[Redis812]),
-    ("SPERSIST", New::Always, &[Redis812]),
-    ("LMOVEM", New::Always, &[Redis812]),
-    ("ZMOVE", New::Always, &[Redis812]),
-    ("ZMOVEMEMBER", New::Always, &[Redis812]),
-    ("MOVE", New::Argument(3, &["REPLACE"]), &[Valkey92]),
-    ("GEOSEARCHSTORE", New::Options(3, &["BYPOLYGON"]), VALKEY),
-    ("CLUSTER", New::Argument(1, &["FLUSHSLOT"]), VALKEY),
+const TABLE: &[(&str, Condition, &[Dialect])] = &[
+    ("HPEXPIREAT", Condition::Always, FIELD_EXPIRY),
+    ("HPEXPIREAT", Condition::AfterFields(1), REDIS),
+    ("HPEXPIREAT", Condition::LateTime, VALKEY),
+    ("HPERSIST", Condition::Always, FIELD_EXPIRY),
+    ("HPERSIST", Condition::OtherKeyword, VALKEY),
+    ("HSETEX", Condition::Always, BOTH),
+    ("HSETEX", Condition::Options(2, &["NX", "XX"]), VALKEY),
+    ("HSETEX", Condition::AfterFields(2), REDIS),
+    ("HSETEX", Condition::LateTime, VALKEY),
+    ("HGETDEL", Condition::Always, BOTH),
+    ("HGETDEL", Condition::OtherKeyword, VALKEY),
+    ("MSETEX", Condition::Always, BOTH),
+    ("SET", Condition::Options(3, &["IFEQ"]), BOTH),
+    ("SET", Condition::Options(3, &["IFNE", "IFDEQ", "IFDNE"]), REDIS),
+    ("DELEX", Condition::Always, REDIS),
+    ("BITOP", Condition::Argument(1, &["DIFF", "DIFF1", "ANDOR", "ONE"]), REDIS),
+    ("ZUNIONSTORE", Condition::Options(5, &["COUNT"]), REDIS),
+    ("ZINTERSTORE", Condition::Options(5, &["COUNT"]), REDIS),
+    ("XADD", Condition::Options(2, REFERENCES), REDIS),
+    ("XTRIM", Condition::Options(2, REFERENCES), REDIS),
+    ("XDELEX", Condition::Always, REDIS),
+    ("XACKDEL", Condition::Always, REDIS),
+    ("XNACK", Condition::Always, REDIS),
+    ("XCFGSET", Condition::Always, REDIS),
+    ("XIDMPRECORD", Condition::Always, REDIS),
+    ("TRIMSLOTS", Condition::Always, REDIS),
+    ("BITCONVERT", Condition::Always, &[Redis812]),
+    ("BITROAROP", Condition::Always, &[Redis812]),
+    ("SADDEX", Condition::Always, &[Redis812]),
+    ("SPEXPIREAT", Condition::Always, &[Redis812]),
+    ("SPERSIST", Condition::Always, &[Redis812]),
+    ("LMOVEM", Condition::Always, &[Redis812]),
+    ("ZMOVE", Condition::Always, &[Redis812]),
+    ("ZMOVEMEMBER", Condition::Always, &[Redis812]),
+    ("MOVE", Condition::Argument(3, &["REPLACE"]), &[Valkey92]),
+    ("GEOSEARCHSTORE", Condition::Options(3, &["BYPOLYGON"]), VALKEY),
+    ("CLUSTER", Condition::Argument(1, &["FLUSHSLOT"]), VALKEY),
 ];
 
 impl Dialect {
@@ -85,17 +85,17 @@ impl Dialect {
         let mut lacking =
             TABLE.iter().filter(|(row, _, have)| is_one_of(name, &[row]) && !self.reads_any(have));
         !lacking.any(|(row, new, _)| match *new {
-            New::Always => true,
-            New::Argument(at, new) => is_one_of(word(at), new),
-            New::Options(at, new) => options(row, words.clone().skip(at)).any(|word| is_one_of(word, new)),
-            New::OtherKeyword => !is_one_of(word(2), &["FIELDS"]),
-            New::AfterFields(width) => {
+            Condition::Always => true,
+            Condition::Argument(at, new) => is_one_of(word(at), new),
+            Condition::Options(at, new) => options(row, words.clone().skip(at)).any(|word| is_one_of(word, new)),
+            Condition::OtherKeyword => !is_one_of(word(2), &["FIELDS"]),
+            Condition::AfterFields(width) => {
                 let mut list = words.clone().skip(2).skip_while(|word| !is_one_of(word, &["FIELDS"])).skip(1);
                 let count = list.next().and_then(parse_u64);
                 count.is_some_and(|count| list.count() as u64 > count.saturating_mul(width))
             }
             // Masters log times in milliseconds, and no other option is a number.
-            New::LateTime => {
+            Condition::LateTime => {
                 options(row, words.clone().skip(2)).filter_map(parse_u64).any(|ms| ms >= LATE_MS)
             }
         })

@@ -13,8 +13,8 @@ mod zset;
 /// Names that every codec imports.
 mod prelude {
     pub(super) use super::Codec;
-    pub(super) use crate::pieces::Pieces;
-    pub(super) use crate::rdb::decode::{Decoder, Form, Value};
+    pub(super) use crate::pieces::StreamingBuffer;
+    pub(super) use crate::rdb::decode::{Decoder, RdbType, Value};
     pub(super) use crate::rdb::format::kind;
     pub(super) use crate::rdb::{Dialect, Encoder, Feature, RdbError};
     pub(super) use std::io::Read;
@@ -38,20 +38,20 @@ pub(crate) trait Codec: ValueType {
     /// Returns the type byte of the value in a dialect.
     fn kind(&self, dialect: Dialect) -> u8;
 
-    /// Appends what follows the type byte and the key. Calls [`Pieces::pass_on`] between the parts of a large value.
-    fn encode(&self, encoder: &Encoder, out: &mut Pieces<'_, '_>);
+    /// Appends what follows the type byte and the key. Calls [`StreamingBuffer::flush_if_full`] between the parts of a large value.
+    fn encode(&self, encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>);
 
     /// Returns whether this codec decodes the given RDB type.
-    fn decodes(form: Form) -> bool;
+    fn decodes(form: RdbType) -> bool;
 
     /// Decodes and validates a value. Returns `None` for an empty collection, which old versions of Redis could save because
     /// of a bug.
     ///
     /// Requires: [`Codec::decodes`] returns true for `form`.
-    fn decode(decoder: &mut Decoder<'_, impl Read>, form: Form) -> Result<Option<Value>, RdbError>;
+    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<Value>, RdbError>;
 
     /// Appends the commands that create the value, for an AOF without the RDB preamble.
-    fn rebuild(&self, out: &mut Pieces<'_, '_>, key: &[u8]);
+    fn rebuild(&self, out: &mut StreamingBuffer<'_, '_>, key: &[u8]);
 
     /// Returns the value's [supplement](super::supplement), if the encoder's dialect cannot represent all its state.
     fn supplement(&self, _: &Encoder) -> Option<Vec<u8>> {
@@ -76,7 +76,7 @@ mod tests {
     #[test]
     fn each_type_byte_has_one_codec_or_is_unsupported() {
         for kind in (0..=u8::MAX).filter(|&kind| is_value_kind(kind, Dialect::Redis812)) {
-            let form = Form { kind, module_id: None };
+            let form = RdbType { kind, module_id: None };
             let codecs = Type::ALL.iter().filter(|of| with_type!(of, T => T::decodes(form))).count();
             let is_supported =
                 ![kind::MODULE_PRE_GA, kind::MODULE_2, kind::ARRAY, kind::GCRA].contains(&kind);

@@ -12,7 +12,7 @@ pub(super) const EXPIRY_LIMIT_MS: u64 = 1 << 48;
 
 /// Appends fields in Redis' format: the earliest expiry, a count, then each field's expiry followed by the output of
 /// `append`. A field's expiry is stored as its offset from the earliest plus 1, or 0 if it does not expire.
-pub(super) fn encode(out: &mut Pieces<'_, '_>, fields: &HashValue, append: impl Fn(&mut Vec<u8>, Field<'_>)) {
+pub(super) fn encode(out: &mut StreamingBuffer<'_, '_>, fields: &HashValue, append: impl Fn(&mut Vec<u8>, Field<'_>)) {
     // Valkey allows times that this format cannot represent.
     let fitted = |at_ms: i64| at_ms.clamp(1, EXPIRY_LIMIT_MS as i64 - 1);
     let first_ms = fitted(fields.first_expiry_ms().unwrap_or(0));
@@ -21,20 +21,20 @@ pub(super) fn encode(out: &mut Pieces<'_, '_>, fields: &HashValue, append: impl 
     for field in fields.fields() {
         put_len(out, field.expires_at_ms.map_or(0, |at_ms| (fitted(at_ms) - first_ms) as u64 + 1));
         append(out, field);
-        out.pass_on();
+        out.flush_if_full();
     }
 }
 
 /// Appends a command for each expiry: HPEXPIREAT with the keyword FIELDS, or the same for a set.
 pub(super) fn rebuild(
-    out: &mut Pieces<'_, '_>,
+    out: &mut StreamingBuffer<'_, '_>,
     [name, key, keyword]: [&[u8]; 3],
     fields: Option<&HashValue>,
 ) {
     for field in fields.into_iter().flat_map(HashValue::fields) {
         if let Some(at_ms) = field.expires_at_ms {
             command(out, &[name, key, at_ms.to_string().as_bytes(), keyword, b"1", &field.name.to_text()]);
-            out.pass_on();
+            out.flush_if_full();
         }
     }
 }
@@ -43,11 +43,11 @@ pub(super) fn rebuild(
 pub(super) fn plain_payload(
     kind: u8,
     compress: bool,
-    append: impl FnOnce(&Encoder, &mut Pieces<'_, '_>),
+    append: impl FnOnce(&Encoder, &mut StreamingBuffer<'_, '_>),
 ) -> Vec<u8> {
     let (dialect, mut payload) = (Dialect::Redis70, vec![kind]);
     let encoder = Encoder::new(EncodeOptions { dialect, compress, ..EncodeOptions::default() });
-    append(&encoder, &mut Pieces::whole(&mut payload));
+    append(&encoder, &mut StreamingBuffer::whole(&mut payload));
     append_footer(&mut payload, dialect);
     payload
 }

@@ -9,7 +9,7 @@ use disk::{LoadError, aof_names};
 use node::Server;
 use os::log;
 use persistence::aof::PlannedFile;
-use persistence::json_writers::{Attempt, Base, Boundaries, Hints, Place, name_of, note};
+use persistence::json_writers::{Attempt, BaseOrigin, Boundaries, Hints, AofPosition, name_of, note};
 use persistence::rdb::{Dialect, Reader, has_magic};
 use persistence::storage::Storage;
 use protocol::json_rules::{self, Mark, Rules, Writer};
@@ -21,7 +21,7 @@ use std::io::{self, Read};
 pub(super) struct JsonReplay {
     /// The paths of all files, in the order of loading.
     paths: Vec<String>,
-    base: Base,
+    base: BaseOrigin,
     /// The first file is an AOF base in command format rather than RDB format.
     has_command_base: bool,
     /// The `json-log-rules` setting, if any.
@@ -62,7 +62,7 @@ impl JsonReplay {
             let mut head = [0; 9];
             file.read_exact(&mut head).ok().filter(|()| has_magic(&head))?;
             let mut reader = Reader::new(io::Cursor::new(head).chain(file), server.disk.read_options());
-            Some(Base::of_rdb(&mut reader, hints))
+            Some(BaseOrigin::of_rdb(&mut reader, hints))
         });
         let base = base.unwrap_or_default();
         if base.needs_marks && !files.is_empty() {
@@ -72,7 +72,7 @@ impl JsonReplay {
         JsonReplay { paths, base, has_command_base, given: settings.json_log_rules, ..JsonReplay::default() }
     }
 
-    fn place(&self, path: &str, offset: u64) -> Place {
+    fn place(&self, path: &str, offset: u64) -> AofPosition {
         (self.paths.iter().position(|own| own == path).unwrap_or(0), offset)
     }
 
@@ -100,7 +100,7 @@ impl JsonReplay {
         if !self.has_searched {
             self.search(storage, place)?;
             if self.has_command_base && place.0 == 0 && argv.len() > 2 {
-                self.base = Base::of_commands(argv.get(2));
+                self.base = BaseOrigin::of_commands(argv.get(2));
             }
         }
         let writer = match self.boundaries.rules_at(place) {
@@ -123,7 +123,7 @@ impl JsonReplay {
     }
 
     #[cold]
-    fn search(&mut self, storage: &impl Storage, from: Place) -> io::Result<()> {
+    fn search(&mut self, storage: &impl Storage, from: AofPosition) -> io::Result<()> {
         self.has_searched = true;
         for (number, path) in self.paths.iter().enumerate().skip(from.0) {
             let mut file = storage.read(path)?;

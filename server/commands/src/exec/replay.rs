@@ -8,7 +8,7 @@ use disk::{BACKUP_MARK, DatasetLoader, LoadError, Seal, SyncMark, FileRetention,
 use keyspace::Db;
 use node::Server;
 use os::{clock, log};
-use persistence::aof::{AofError, AofNames, AofReader, AofWriter, Plan, PlannedFile, Record, plan};
+use persistence::aof::{AofError, AofNames, AofReader, AofWriter, LoadPlan, PlannedFile, Record, plan};
 use persistence::rdb::{Reader, Unsupported, has_magic};
 use persistence::storage::{Disk, Storage};
 use protocol::request::{Limits, Progress, Step};
@@ -161,7 +161,7 @@ impl<'a, S: Storage> Loader<'a, S> {
 
     /// Opens the loaded AOF for writing. Resumes the replication history if the last file's final seal (its offset and
     /// checksum annotation) is valid. Returns how the AOF ends, and whether it was truncated.
-    fn begin(&self, found: Plan, seal: Option<&Seal>) -> io::Result<(AofEnding, bool)> {
+    fn begin(&self, found: LoadPlan, seal: Option<&Seal>) -> io::Result<(AofEnding, bool)> {
         if self.server.config.is_check {
             return Ok((AofEnding::Open, false));
         }

@@ -10,7 +10,7 @@ use config::Sanitize;
 use keyspace::table::Item;
 use os::Socket;
 use peers::{IdleConnections, Peer, Route};
-use persistence::rdb::{Usage, depends_on_reader, dump_as};
+use persistence::rdb::{AccessInfo, depends_on_reader, dump_as};
 use persistence::{Dialect, Feature, Features, Fork};
 use protocol::Argv;
 use protocol::number::parse_i64;
@@ -49,7 +49,7 @@ fn dump_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 struct RestoreOptions {
     replace: bool,
     absolute: bool,
-    usage: Usage,
+    usage: AccessInfo,
 }
 
 impl RestoreOptions {

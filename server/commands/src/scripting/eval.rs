@@ -5,7 +5,7 @@ use crate::common::prelude::*;
 use crate::scripting::run::{ScriptCall, run};
 use crate::scripting::{debug_session, wrapped};
 use command_table::secrets::{self, Secrets};
-use persistence::aof::wrapped::Plan;
+use persistence::aof::wrapped::WrappedCommand;
 use protocol::Argv;
 use scripting::engine::Code;
 use scripting::{Retention, Script, Sha};
@@ -71,7 +71,7 @@ fn by_sha(cx: &Cx<'_>, sha: &[u8]) -> Result<Arc<Script>, ReplyError> {
 
 fn eval(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if cx.session.must_obey()
-        && let Some(plan) = Plan::of(args.argv())
+        && let Some(plan) = WrappedCommand::of(args.argv())
     {
         return wrapped::run(cx, plan);
     }

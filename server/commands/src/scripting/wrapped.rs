@@ -3,11 +3,11 @@
 use crate::common::prelude::*;
 use crate::exec::call;
 use command_table::table;
-use persistence::aof::wrapped::Plan;
+use persistence::aof::wrapped::WrappedCommand;
 use protocol::Argv;
 
 /// Emulates the wrapper script. Requires: the slot of its key is locked.
-pub(super) fn run(cx: &mut Cx<'_>, plan: Plan) -> HandlerResult {
+pub(super) fn run(cx: &mut Cx<'_>, plan: WrappedCommand) -> HandlerResult {
     let result = match (attempt(cx, plan.first.as_argv()), plan.on_success, plan.on_failure) {
         (Ok(()), Some(next), _) | (Err(_), _, Some(next)) => attempt(cx, next.as_argv()),
         (result, ..) => result,

@@ -5,7 +5,7 @@ use crate::common::prelude::*;
 use crate::common::type_commands::TypeCommands;
 use keyspace::types::ExpiringFields;
 use persistence::Feature;
-use persistence::aof::wrapped::Wrapper;
+use persistence::aof::wrapped::CommandWrapper;
 use protocol::Argv;
 use std::collections::BTreeMap;
 
@@ -90,7 +90,7 @@ fn log<'n, T: FieldExpiryCommands>(
     if cx.server.replication.wraps(T::FEATURE) {
         // Wrap the command so that an older replica ignores it, instead of discarding the enclosing transaction.
         let emit = |words: &[&[u8]]| cx.keys.effects().rewrite(db, words);
-        return Wrapper { key: head[1], emit }.for_fields(head, &Vec::from_iter((0..count).map(name)));
+        return CommandWrapper { key: head[1], emit }.for_fields(head, &Vec::from_iter((0..count).map(name)));
     }
     let number = number.format(count).as_bytes();
     let word = |at: usize| match at.checked_sub(head.len()) {

@@ -13,7 +13,7 @@ use keyspace::{Change, Entry, FlushedSlot, Keyspace, Object, SharedObject, SlotS
 use os::memory;
 use os::work_memory::{Charge, SHARED_WITH_SNAPSHOT, SNAPSHOT, UNMEASURED};
 use parking_lot::Mutex;
-use persistence::pieces::Pieces;
+use persistence::pieces::StreamingBuffer;
 use protocol::Slot;
 use std::collections::VecDeque;
 use std::io::{self, Write};
@@ -289,7 +289,7 @@ impl KeyCollector {
             piece.clear();
             pause();
         };
-        let mut pieces = Pieces::new(&mut rest, &mut write_piece);
+        let mut pieces = StreamingBuffer::new(&mut rest, &mut write_piece);
         let value = ValueRef::of(&large.object);
         self.encoder.parts(&mut pieces, &large.key, large.expire_at_ms, large.access, value);
         result?;

@@ -4,7 +4,7 @@ use super::Snapshots;
 use super::writer::KeyEncoder;
 use config::Settings;
 use os::clock;
-use persistence::rdb::{Backlens, Dialect, Features, Fork, ReplicationInfo, SavedBy};
+use persistence::rdb::{Backlens, Dialect, Features, Fork, ReplicationInfo, SaveMetadata};
 use threads::SoleAccess;
 
 /// The format of a snapshot.
@@ -101,7 +101,7 @@ impl Snapshots {
 
     /// Returns the auxiliary fields for an RDB header. The replication ID and offset match the dataset, because no
     /// command is running.
-    pub(super) fn saved_by(&self, _: &SoleAccess<'_>, format: &SnapshotFormat) -> SavedBy {
+    pub(super) fn saved_by(&self, _: &SoleAccess<'_>, format: &SnapshotFormat) -> SaveMetadata {
         let history = self.data.history();
         let log = self.data.log();
         // After a restart, the stream of the master can continue at this offset without another SELECT.
@@ -117,7 +117,7 @@ impl Snapshots {
         {
             self.saves.dialect.require_json_marks();
         }
-        SavedBy {
+        SaveMetadata {
             dialect,
             ctime_s: clock::now_ms() / 1000,
             used_memory_bytes: os::memory::used_bytes(),

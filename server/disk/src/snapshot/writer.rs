@@ -9,9 +9,9 @@ use keyspace::compression::DictionaryContent;
 use keyspace::table::Item;
 use keyspace::{Entry, ValueRef};
 use persistence::aof::{self, commands};
-use persistence::pieces::Pieces;
+use persistence::pieces::StreamingBuffer;
 use persistence::rdb::format::{DICTIONARY_FIELD, RESTORE_FIELD};
-use persistence::rdb::{Access, Dialect, EncodeOptions, Encoder, SavedBy, Writer};
+use persistence::rdb::{AccessEncoding, Dialect, EncodeOptions, Encoder, SaveMetadata, Writer};
 use persistence::{index_catalog, migration, rebuild};
 use std::io::{self, Write};
 
@@ -30,9 +30,9 @@ impl KeyEncoder {
     pub(super) fn rdb(Encoding { dialect, backlens }: Encoding, settings: &Settings) -> KeyEncoder {
         let now_ms = os::data_clock::now_ms();
         let access = match settings.maxmemory_policy {
-            policy if policy.is_lfu() => Access::Freq { now_ms, config: settings.lfu_config() },
-            policy if policy.uses_access_bits() => Access::Idle { now_ms },
-            _ => Access::None,
+            policy if policy.is_lfu() => AccessEncoding::Freq { now_ms, config: settings.lfu_config() },
+            policy if policy.uses_access_bits() => AccessEncoding::Idle { now_ms },
+            _ => AccessEncoding::None,
         };
         let options = EncodeOptions { dialect, compress: settings.rdb_compression, access };
         KeyEncoder::Rdb(Encoder::new(options).with_backlens(backlens))
@@ -56,7 +56,7 @@ impl KeyEncoder {
     /// LFU bits, which commands cannot express.
     pub(super) fn parts(
         &self,
-        out: &mut Pieces<'_, '_>,
+        out: &mut StreamingBuffer<'_, '_>,
         key: &[u8],
         expire_at_ms: Option<i64>,
         access: u32,
@@ -96,7 +96,7 @@ impl<W: Write> SnapshotWriter<W> {
     }
 
     /// Writes the header. For commands, it is a timestamp annotation if `timestamped` is set.
-    pub(super) fn head(&mut self, info: &SavedBy, timestamped: bool) -> io::Result<()> {
+    pub(super) fn head(&mut self, info: &SaveMetadata, timestamped: bool) -> io::Result<()> {
         match self {
             SnapshotWriter::Rdb(writer) => writer.saved_by(info),
             SnapshotWriter::Commands(out) if timestamped => write!(out, "#TS:{}\r\n", info.ctime_s),

@@ -23,7 +23,7 @@ use node::Server;
 use os::{complain, memory, say};
 use persistence::aof::{PlanError, plan};
 use persistence::check::{EXIT_FAILURE, EXIT_OK};
-use persistence::storage::{Disk, View};
+use persistence::storage::{Disk, OverlayStorage};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -128,7 +128,7 @@ fn dry_run(start: Start, loads: bool) -> Result<(), Failure> {
         say!("A start brings back the files in {}.", set.display());
         std::env::set_current_dir(set)?;
     }
-    let view = if settings.appendonly { view_of_aof(&settings)? } else { View::of(Disk::new(".")) };
+    let view = if settings.appendonly { view_of_aof(&settings)? } else { OverlayStorage::of(Disk::new(".")) };
     let is_restore = has_marker || marked.is_some();
     let LoadSummary { files, freed_keys, freed_bytes } = load_data(&server, view, is_restore, give_up)?;
     if is_restore && freed_keys == 0 {
@@ -157,11 +157,11 @@ fn dry_run(start: Start, loads: bool) -> Result<(), Failure> {
 }
 
 /// Opens the manifest and all its files. Retries if the running server's AOF rewrite removes a file in the meantime.
-fn view_of_aof(settings: &Settings) -> Result<View, LoadError> {
+fn view_of_aof(settings: &Settings) -> Result<OverlayStorage, LoadError> {
     const ATTEMPTS: usize = 10;
     let mut left = ATTEMPTS;
     loop {
-        let view = View::of(Disk::new("."));
+        let view = OverlayStorage::of(Disk::new("."));
         left -= 1;
         match plan(&view, &aof_names(settings)) {
             Err(PlanError::Missing { .. }) if left > 0 => {}
@@ -180,7 +180,7 @@ struct LoadSummary {
 /// Loads the dataset. Calls `give_up` if the machine or the container runs short of memory.
 fn load_data(
     server: &Arc<Server>,
-    view: View,
+    view: OverlayStorage,
     is_marked: bool,
     give_up: fn(headroom::Headroom) -> !,
 ) -> Result<LoadSummary, Failure> {

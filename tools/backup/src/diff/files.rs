@@ -8,7 +8,7 @@ use crate::scanning::in_few_threads;
 use crate::storage::{Listing, Location};
 use crate::{manifest, series};
 use client::printable;
-use persistence::rdb::Pass;
+use persistence::rdb::ScanMode;
 use records::{Inventory, Record, Scope};
 use std::io::Read;
 use std::path::Path;
@@ -76,7 +76,7 @@ fn read_file(
     definitions: &mut Definitions,
 ) -> Result<(), Error> {
     let (mut keys, sections) = (0, |range| file.section(range) as Box<dyn Read>);
-    let end = file.scan(&mut file.whole(), Pass::Skipping, |record| {
+    let end = file.scan(&mut file.whole(), ScanMode::Skipping, |record| {
         if let Record::Key(key) = &record {
             inventory.add_saved(key, scope, &sections)?;
             keys += 1;

@@ -7,7 +7,7 @@ use common::approval::Keys;
 use keyspace::Type;
 use keyspace::types::hash::HashValue;
 use keyspace::types::json::JsonValue;
-use persistence::rdb::{Body, RawKey};
+use persistence::rdb::{ValueBody, RawKey};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 use records::ReadError;
@@ -137,7 +137,7 @@ impl Sample {
         let (sampled, memory) = self.growth[self.growth.len() - 1];
         let has_room =
             memory as usize + self.index.shared_bytes() + size_of_val(&self.growth[..]) < bytes_max;
-        let (Body::Small(value), true) = (raw.body, has_room) else { return Ok(()) };
+        let (ValueBody::Small(value), true) = (raw.body, has_room) else { return Ok(()) };
         let Some(entry) = raw.form.entry(&raw.key, value, &raw.supplement)? else { return Ok(()) };
         let mut put =
             |source: Source<'_>| self.index.put(&raw.key, Document::extract(&self.definition, source));

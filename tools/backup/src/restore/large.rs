@@ -5,7 +5,7 @@ use super::target::{CLOCK_MARGIN_MS, Master, Target};
 use crate::archive::RdbFile;
 use client::{Value, printable};
 use keyspace::Type;
-use persistence::rdb::{Body, RawForm, RawKey};
+use persistence::rdb::{ValueBody, RawEncoding, RawKey};
 use persistence::rebuild;
 use protocol::{Reply, Resp};
 use records::{Key, PAYLOAD_AT, ReadError, with_command};
@@ -28,8 +28,8 @@ pub(super) fn send(target: &mut Target, file: &RdbFile, key: &Key<'_>) -> Result
         })
     };
     match key.raw.body {
-        Body::Parts => send_by(target, send_parts),
-        Body::Stream { .. } if key.raw.bytes > target.room.stream_bytes_max => {
+        ValueBody::Parts => send_by(target, send_parts),
+        ValueBody::Stream { .. } if key.raw.bytes > target.room.stream_bytes_max => {
             match send_by(target, send_parts) {
                 // A client has added a newer entry, or the user lacks a command.
                 Err(Error::Node(error))
@@ -131,7 +131,7 @@ fn send_whole(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(
         let mut tail = Reply::new(&mut tail, Resp::V2);
         head.array(command.len());
         command[..PAYLOAD_AT].iter().for_each(|word| head.bulk(word));
-        head.bulk_head(RawForm::payload_len(raw.range.end - raw.range.start, &raw.supplement) as usize);
+        head.bulk_head(RawEncoding::payload_len(raw.range.end - raw.range.start, &raw.supplement) as usize);
         command[PAYLOAD_AT + 1..].iter().for_each(|word| tail.bulk(word));
     });
     master.write(&head)?;

@@ -8,7 +8,7 @@ use crate::contents::Position;
 use common::approval::{Approval, Effect};
 use common::progress;
 use indicatif::ProgressBar;
-use persistence::rdb::Body;
+use persistence::rdb::ValueBody;
 use records::{Batch, Key, ReadError, Record};
 use survey::Error;
 
@@ -58,7 +58,7 @@ pub(super) fn run(
 
 impl Loader<'_> {
     fn add(&mut self, file: &RdbFile, key: &Key<'_>, position: Position) -> Result<(), ReadError> {
-        let (raw, Body::Small(value)) = (&key.raw, key.raw.body) else {
+        let (raw, ValueBody::Small(value)) = (&key.raw, key.raw.body) else {
             self.drain()?;
             large::send(self.target, file, key)?;
             return Ok(self.note_done(position, 1, key.raw.bytes as usize)?);

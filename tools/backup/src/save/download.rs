@@ -9,7 +9,7 @@ use client::snapshot::{self, Payload};
 use client::topology::SlotRange;
 use client::{Address, ClientError, Connection, printable};
 use indicatif::ProgressBar;
-use persistence::rdb::{Pass, RdbError};
+use persistence::rdb::{ScanMode, RdbError};
 use protocol::slot_set::SlotSet;
 use records::{ReadError, Record};
 use ring::digest::{Context, SHA256};
@@ -173,7 +173,7 @@ impl Copying<'_> {
         let mut keys = 0;
         let mut shown_keys = 0;
         let mut next_offset = 0;
-        let end = records::read(self, Pass::Skipping, slots, &mut |record| {
+        let end = records::read(self, ScanMode::Skipping, slots, &mut |record| {
             has_checkpoint |= matches!(record, Record::UnfinishedRestore);
             if let Record::Key(key) = record {
                 keys += 1;

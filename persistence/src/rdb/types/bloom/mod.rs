@@ -21,7 +21,7 @@ impl Codec for BloomValue {
         kind::MODULE_2
     }
 
-    fn encode(&self, encoder: &Encoder, out: &mut Pieces<'_, '_>) {
+    fn encode(&self, encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>) {
         let mut items = ModuleWriter::begin(encoder, out, Self::NAME, VERSION);
         items.unsigned(self.count());
         items.unsigned(self.layers().len() as u64);
@@ -41,11 +41,11 @@ impl Codec for BloomValue {
         items.end();
     }
 
-    fn decodes(form: Form) -> bool {
+    fn decodes(form: RdbType) -> bool {
         form.module_version(Self::NAME) == Some(VERSION)
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, _: Form) -> Result<Option<Value>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_, impl Read>, _: RdbType) -> Result<Option<Value>, RdbError> {
         let input = &mut *decoder.input;
         let (count, layer_count) = (input.module_unsigned()?, input.module_unsigned()?);
         let growth = GrowthPolicy::from_options(input.module_unsigned()?, input.module_unsigned()?);
@@ -57,7 +57,7 @@ impl Codec for BloomValue {
         Ok(Some(Value::of(filter)))
     }
 
-    fn rebuild(&self, out: &mut Pieces<'_, '_>, key: &[u8]) {
+    fn rebuild(&self, out: &mut StreamingBuffer<'_, '_>, key: &[u8]) {
         let load = |out: &mut Vec<u8>, cursor: u64, chunk: &[u8]| {
             command(out, &[b"BF.LOADCHUNK", key, cursor.to_string().as_bytes(), chunk]);
         };
@@ -67,7 +67,7 @@ impl Codec for BloomValue {
             cursor = next;
             if chunk.iter().any(|&byte| byte != 0) {
                 load(out, cursor, &chunk);
-                out.pass_on();
+                out.flush_if_full();
             }
             out.pause();
         }

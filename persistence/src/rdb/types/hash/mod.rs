@@ -37,7 +37,7 @@ impl Codec for HashValue {
         }
     }
 
-    fn encode(&self, encoder: &Encoder, out: &mut Pieces<'_, '_>) {
+    fn encode(&self, encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>) {
         match self.encoding() {
             HashEncoding::Listpack(fields) if !fields.has_ambiguous_element() => {
                 encoder.pack(out, &fields.to_listpack())
@@ -53,7 +53,7 @@ impl Codec for HashValue {
         }
     }
 
-    fn decodes(form: Form) -> bool {
+    fn decodes(form: RdbType) -> bool {
         matches!(
             form.kind,
             kind::HASH
@@ -64,11 +64,11 @@ impl Codec for HashValue {
         ) || TEMPLATE_KINDS.contains(&form.kind)
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, form: Form) -> Result<Option<Value>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<Value>, RdbError> {
         Ok(decode::hash(decoder, form.kind)?.map(Value::of))
     }
 
-    fn rebuild(&self, out: &mut Pieces<'_, '_>, key: &[u8]) {
+    fn rebuild(&self, out: &mut StreamingBuffer<'_, '_>, key: &[u8]) {
         batches(out, b"HSET", key, self.iter().map(|(field, value)| [field.to_vec(), value.to_vec()]));
         timed::rebuild(out, [b"HPEXPIREAT", key, b"FIELDS"], self.timed_fields());
     }
@@ -80,22 +80,22 @@ pub fn dump_fields(hash: &HashValue, compress: bool) -> Vec<u8> {
 }
 
 /// Appends the fields and values of a hash, without expire times.
-fn fields(encoder: &Encoder, out: &mut Pieces<'_, '_>, hash: &HashValue) {
+fn fields(encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>, hash: &HashValue) {
     put_len(out, hash.len() as u64);
     for (field, value) in hash.iter() {
         encoder.element(out, field);
         encoder.element(out, value);
-        out.pass_on();
+        out.flush_if_full();
     }
 }
 
 /// Appends a hash in which each value is followed by its expire time, or by -1 if the field does not expire.
-fn timed_hash_of_valkey(encoder: &Encoder, out: &mut Pieces<'_, '_>, hash: &HashValue) {
+fn timed_hash_of_valkey(encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>, hash: &HashValue) {
     put_len(out, hash.len() as u64);
     for Field { name: field, value, expires_at_ms: at_ms } in hash.fields() {
         encoder.element(out, field);
         encoder.element(out, value);
         out.extend_from_slice(&at_ms.unwrap_or(-1).to_le_bytes());
-        out.pass_on();
+        out.flush_if_full();
     }
 }

@@ -17,17 +17,17 @@ impl Codec for JsonValue {
         kind::MODULE_2
     }
 
-    fn encode(&self, encoder: &Encoder, out: &mut Pieces<'_, '_>) {
+    fn encode(&self, encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>) {
         let mut items = ModuleWriter::begin(encoder, out, Self::NAME, TEXT);
         items.string(&self.to_text());
         items.end();
     }
 
-    fn decodes(form: Form) -> bool {
+    fn decodes(form: RdbType) -> bool {
         matches!(form.module_version(Self::NAME), Some(TEXT | CBOR))
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, form: Form) -> Result<Option<Value>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<Value>, RdbError> {
         let input = &mut *decoder.input;
         let bytes = input.module_string()?;
         input.module_end()?;
@@ -44,7 +44,7 @@ impl Codec for JsonValue {
         Ok(Some(Value::of(JsonValue::from(root))))
     }
 
-    fn rebuild(&self, out: &mut Pieces<'_, '_>, key: &[u8]) {
+    fn rebuild(&self, out: &mut StreamingBuffer<'_, '_>, key: &[u8]) {
         command(out, &[b"JSON.SET", key, b"$", &self.to_text()]);
     }
 }

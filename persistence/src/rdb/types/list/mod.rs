@@ -19,7 +19,7 @@ impl Codec for ListValue {
         kind::LIST_QUICKLIST_2
     }
 
-    fn encode(&self, encoder: &Encoder, out: &mut Pieces<'_, '_>) {
+    fn encode(&self, encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>) {
         match self.encoding() {
             ListEncoding::Listpack(pack) if pack.has_ambiguous_element() => {
                 put_nodes(encoder, out, || [Node::packed(pack)].into_iter())
@@ -33,11 +33,11 @@ impl Codec for ListValue {
         }
     }
 
-    fn decodes(form: Form) -> bool {
+    fn decodes(form: RdbType) -> bool {
         matches!(form.kind, kind::LIST | kind::LIST_ZIPLIST | kind::LIST_QUICKLIST | kind::LIST_QUICKLIST_2)
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, form: Form) -> Result<Option<Value>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<Value>, RdbError> {
         let list = match form.kind {
             kind::LIST => elements(decoder)?,
             kind::LIST_ZIPLIST => list_of_ziplist(decoder)?,
@@ -46,14 +46,14 @@ impl Codec for ListValue {
         Ok(list.map(Value::of))
     }
 
-    fn rebuild(&self, out: &mut Pieces<'_, '_>, key: &[u8]) {
+    fn rebuild(&self, out: &mut StreamingBuffer<'_, '_>, key: &[u8]) {
         batches(out, b"RPUSH", key, self.texts().map(|text| [text]));
     }
 }
 
 fn put_nodes<I: Iterator<Item: Borrow<Node>>>(
     encoder: &Encoder,
-    out: &mut Pieces<'_, '_>,
+    out: &mut StreamingBuffer<'_, '_>,
     nodes: impl Fn() -> I,
 ) {
     let (mut count, mut has_ambiguous) = (0, false);
@@ -74,7 +74,7 @@ fn put_nodes<I: Iterator<Item: Borrow<Node>>>(
             } else {
                 encoder.blob(out, &node.to_bytes());
             }
-            out.pass_on();
+            out.flush_if_full();
         }
     }
 }

@@ -37,7 +37,7 @@ impl Codec for SetValue {
         }
     }
 
-    fn encode(&self, encoder: &Encoder, out: &mut Pieces<'_, '_>) {
+    fn encode(&self, encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>) {
         if let Some(fields) = self.timed_fields() {
             return timed::encode(out, fields, |out, field| encoder.element(out, field.name));
         }
@@ -52,14 +52,14 @@ impl Codec for SetValue {
         }
     }
 
-    fn decodes(form: Form) -> bool {
+    fn decodes(form: RdbType) -> bool {
         matches!(
             form.kind,
             kind::SET | kind::SET_INTSET | kind::SET_LISTPACK | kind::SET_LISTPACK_EX | kind::SET_METADATA
         )
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, form: Form) -> Result<Option<Value>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<Value>, RdbError> {
         let set = match form.kind {
             kind::SET_INTSET => Some(intset(decoder)?),
             kind::SET_LISTPACK => set_of_listpack(decoder)?,
@@ -70,7 +70,7 @@ impl Codec for SetValue {
         Ok(set.map(Value::of))
     }
 
-    fn rebuild(&self, out: &mut Pieces<'_, '_>, key: &[u8]) {
+    fn rebuild(&self, out: &mut StreamingBuffer<'_, '_>, key: &[u8]) {
         batches(out, b"SADD", key, self.iter().map(|member| [member.to_vec()]));
         timed::rebuild(out, [b"SPEXPIREAT", key, b"MEMBERS"], self.timed_fields());
     }
@@ -81,11 +81,11 @@ pub fn dump_members(set: &SetValue, compress: bool) -> Vec<u8> {
     timed::plain_payload(kind::SET, compress, |encoder, out| append_members(encoder, out, set))
 }
 
-fn append_members(encoder: &Encoder, out: &mut Pieces<'_, '_>, set: &SetValue) {
+fn append_members(encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>, set: &SetValue) {
     put_len(out, set.len() as u64);
     for member in set.iter() {
         encoder.element(out, member);
-        out.pass_on();
+        out.flush_if_full();
     }
 }
 

@@ -51,11 +51,11 @@ impl Codec for StreamValue {
         }
     }
 
-    fn encode(&self, encoder: &Encoder, out: &mut Pieces<'_, '_>) {
+    fn encode(&self, encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>) {
         put_stream(encoder, out, self);
     }
 
-    fn decodes(form: Form) -> bool {
+    fn decodes(form: RdbType) -> bool {
         matches!(
             form.kind,
             kind::STREAM_LISTPACKS
@@ -66,11 +66,11 @@ impl Codec for StreamValue {
         )
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, form: Form) -> Result<Option<Value>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<Value>, RdbError> {
         Ok(Some(Value::of(stream(decoder, form.kind)?)))
     }
 
-    fn rebuild(&self, out: &mut Pieces<'_, '_>, key: &[u8]) {
+    fn rebuild(&self, out: &mut StreamingBuffer<'_, '_>, key: &[u8]) {
         rebuild::stream(out, key, self);
     }
 
@@ -93,13 +93,13 @@ impl Codec for StreamValue {
 
 // ---- Encoding --------------------------------------------------------------------------------------------
 
-fn put_stream(encoder: &Encoder, out: &mut Pieces<'_, '_>, stream: &StreamValue) {
+fn put_stream(encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>, stream: &StreamValue) {
     let kind = stream.kind(encoder.options().dialect);
     put_len(out, stream.stored_node_count() as u64);
     for (id, pack) in stream.nodes() {
         encoder.string(out, &id.to_bytes());
         encoder.pack(out, &pack);
-        out.pass_on();
+        out.flush_if_full();
     }
     let marks = stream.marks();
     put_len(out, marks.len);
@@ -117,7 +117,7 @@ fn put_stream(encoder: &Encoder, out: &mut Pieces<'_, '_>, stream: &StreamValue)
     }
 }
 
-fn put_group(encoder: &Encoder, out: &mut Pieces<'_, '_>, kind: u8, group: &Group) {
+fn put_group(encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>, kind: u8, group: &Group) {
     put_id(out, group.last_id());
     put_len(out, group.entries_read().unwrap_or(UNKNOWN) as u64);
     put_len(out, group.pending_len() as u64);
@@ -125,7 +125,7 @@ fn put_group(encoder: &Encoder, out: &mut Pieces<'_, '_>, kind: u8, group: &Grou
         out.extend_from_slice(&id.to_bytes());
         out.extend_from_slice(&pending.delivery_time_ms.to_le_bytes());
         put_len(out, pending.delivery_count);
-        out.pass_on();
+        out.flush_if_full();
     }
     // Older RDB types assign released entries to a consumer with an empty name, which sorts first.
     let mut orphans = if kind < kind::STREAM_LISTPACKS_5 { group.released_len() } else { 0 };
@@ -138,7 +138,7 @@ fn put_group(encoder: &Encoder, out: &mut Pieces<'_, '_>, kind: u8, group: &Grou
         for id in consumer.pending_ids().chain(group.released().take(orphans).map(|(id, _)| id)) {
             out.extend_from_slice(&id.to_bytes());
         }
-        out.pass_on();
+        out.flush_if_full();
     }
     if kind == kind::STREAM_LISTPACKS_5 {
         put_released(out, group);

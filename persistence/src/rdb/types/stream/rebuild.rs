@@ -1,12 +1,12 @@
 //! The commands that create a stream.
 
 use crate::aof::commands::{batches, command};
-use crate::aof::wrapped::Wrapper;
-use crate::pieces::Pieces;
+use crate::aof::wrapped::CommandWrapper;
+use crate::pieces::StreamingBuffer;
 use keyspace::types::stream::{StreamId, StreamValue};
 use std::collections::BTreeSet;
 
-pub(super) fn stream(out: &mut Pieces<'_, '_>, key: &[u8], stream: &StreamValue) {
+pub(super) fn stream(out: &mut StreamingBuffer<'_, '_>, key: &[u8], stream: &StreamValue) {
     let mut rebuild = StreamRebuild::new(key, stream, stream.marks().len);
     rebuild.entries(out, stream);
     rebuild.finish(out);
@@ -38,20 +38,20 @@ impl<'s> StreamRebuild<'s> {
     }
 
     /// Appends the commands that add the next entries.
-    pub(crate) fn entries(&mut self, out: &mut Pieces<'_, '_>, part: &StreamValue) {
+    pub(crate) fn entries(&mut self, out: &mut StreamingBuffer<'_, '_>, part: &StreamValue) {
         for entry in part.range(StreamId::MIN, StreamId::MAX) {
             self.pending.remove(&entry.id);
             self.placeholders_up_to(out, entry.id);
             let mut words = vec![b"XADD".to_vec(), self.key.to_vec(), entry.id.to_string().into_bytes()];
             words.extend(entry.fields().flat_map(|(field, value)| [field.to_vec(), value.to_vec()]));
             command(out, &words.iter().map(Vec::as_slice).collect::<Vec<_>>());
-            out.pass_on();
+            out.flush_if_full();
         }
     }
 
     /// Emits placeholders for pending IDs up to `end`. Skips IDs that would contradict the stream's metadata, which
     /// XSETID can change.
-    fn placeholders_up_to(&mut self, out: &mut Pieces<'_, '_>, end: StreamId) {
+    fn placeholders_up_to(&mut self, out: &mut StreamingBuffer<'_, '_>, end: StreamId) {
         while let Some(&id) = self.pending.first().filter(|&&id| id <= end) {
             self.pending.pop_first();
             let marks = self.stream.marks();
@@ -59,7 +59,7 @@ impl<'s> StreamRebuild<'s> {
             if (self.is_trimmed(id) || id <= marks.max_deleted_id) && self.placeholders.len() < removed {
                 self.placeholders.push(id);
                 command(out, &[b"XADD", self.key, id.to_string().as_bytes(), b"x", b"y"]);
-                out.pass_on();
+                out.flush_if_full();
             }
         }
     }
@@ -70,7 +70,7 @@ impl<'s> StreamRebuild<'s> {
     }
 
     /// Appends the commands for the metadata and the groups.
-    pub(crate) fn finish(mut self, out: &mut Pieces<'_, '_>) {
+    pub(crate) fn finish(mut self, out: &mut StreamingBuffer<'_, '_>) {
         self.placeholders_up_to(out, StreamId::MAX);
         let (key, marks) = (self.key, self.stream.marks());
         if self.len == 0 && self.placeholders.is_empty() {
@@ -92,7 +92,7 @@ impl<'s> StreamRebuild<'s> {
     }
 }
 
-fn stream_groups(out: &mut Pieces<'_, '_>, key: &[u8], stream: &StreamValue) {
+fn stream_groups(out: &mut StreamingBuffer<'_, '_>, key: &[u8], stream: &StreamValue) {
     for (name, group) in stream.groups() {
         let (last, read) = (group.last_id().to_string(), group.entries_read().unwrap_or(-1).to_string());
         let (last, read) = (last.as_bytes(), read.as_bytes());
@@ -109,17 +109,17 @@ fn stream_groups(out: &mut Pieces<'_, '_>, key: &[u8], stream: &StreamValue) {
                 let head: [&[u8]; 6] = [b"XCLAIM", key, name, consumer.name(), b"0", id];
                 let tail: [&[u8]; 6] = [b"TIME", time, b"RETRYCOUNT", count, b"JUSTID", b"FORCE"];
                 command(out, &[head, tail].concat());
-                out.pass_on();
+                out.flush_if_full();
             }
         }
     }
 }
 
 /// Appends the commands that restore released entries and IDMP records.
-fn stream_state(out: &mut Pieces<'_, '_>, key: &[u8], stream: &StreamValue) {
+fn stream_state(out: &mut StreamingBuffer<'_, '_>, key: &[u8], stream: &StreamValue) {
     let emit = |words: &[&[u8]]| {
         command(out, words);
-        out.pass_on();
+        out.flush_if_full();
     };
-    Wrapper { key, emit }.whole_state(stream, true);
+    CommandWrapper { key, emit }.whole_state(stream, true);
 }

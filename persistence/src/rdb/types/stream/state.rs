@@ -18,15 +18,15 @@ use keyspace::types::stream::{Group, Idempotency, IdmpCounters, IdmpLimits, Mess
 
 // ---- Encoding --------------------------------------------------------------------------------------------
 
-pub(super) fn put_released(out: &mut Pieces<'_, '_>, group: &Group) {
+pub(super) fn put_released(out: &mut StreamingBuffer<'_, '_>, group: &Group) {
     put_len(out, group.released_len() as u64);
     for (id, _) in group.released() {
         out.extend_from_slice(&id.to_bytes());
-        out.pass_on();
+        out.flush_if_full();
     }
 }
 
-pub(super) fn put_idempotency(encoder: &Encoder, out: &mut Pieces<'_, '_>, stream: &StreamValue) {
+pub(super) fn put_idempotency(encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>, stream: &StreamValue) {
     let (limits, records) = (stream.idmp_limits(), stream.idempotency());
     put_len(out, limits.duration_seconds);
     put_len(out, limits.max_size);
@@ -37,7 +37,7 @@ pub(super) fn put_idempotency(encoder: &Encoder, out: &mut Pieces<'_, '_>, strea
         for (idempotent_id, entry) in producer.records() {
             encoder.string(out, idempotent_id);
             put_id(out, entry);
-            out.pass_on();
+            out.flush_if_full();
         }
     }
     let counters = records.map(Idempotency::counters).unwrap_or_default();
@@ -47,7 +47,7 @@ pub(super) fn put_idempotency(encoder: &Encoder, out: &mut Pieces<'_, '_>, strea
 
 pub(super) fn supplement(encoder: &Encoder, stream: &StreamValue) -> Vec<u8> {
     let mut bytes = Vec::new();
-    let out = &mut Pieces::whole(&mut bytes);
+    let out = &mut StreamingBuffer::whole(&mut bytes);
     for (_, group) in stream.groups() {
         put_released(out, group);
         put_len(out, group.consumer(b"").is_some().into());

@@ -2,11 +2,11 @@
 //! an older server may read the AOF or replicate from one of this node's replicas, and can use the stream without that
 //! state.
 
-use crate::aof::wrapped::{IDS_MAX, Wrapper};
+use crate::aof::wrapped::{IDS_MAX, CommandWrapper};
 use keyspace::types::stream::{IdmpLimits, Message, StreamId, StreamValue};
 
-impl<F: FnMut(&[&[u8]])> Wrapper<'_, F> {
-    /// Emits the commands that restore a stream's released entries and IDMP records. See [`Wrapper::release`] for
+impl<F: FnMut(&[&[u8]])> CommandWrapper<'_, F> {
+    /// Emits the commands that restore a stream's released entries and IDMP records. See [`CommandWrapper::release`] for
     /// `with_fallback`.
     pub fn whole_state(&mut self, stream: &StreamValue, with_fallback: bool) {
         for (name, group) in stream.groups() {

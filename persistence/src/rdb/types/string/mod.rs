@@ -6,7 +6,7 @@ pub(crate) use bitmap::BITMAP_BYTES_MAX;
 
 use super::prelude::*;
 use crate::aof::commands::command;
-use crate::rdb::strings::Stored;
+use crate::rdb::strings::StoredString;
 use keyspace::types::string::StringValue;
 
 impl Codec for StringValue {
@@ -20,25 +20,25 @@ impl Codec for StringValue {
         kind::STRING
     }
 
-    fn encode(&self, encoder: &Encoder, out: &mut Pieces<'_, '_>) {
+    fn encode(&self, encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>) {
         encoder.long_string(out, &self.to_bytes());
     }
 
-    fn decodes(form: Form) -> bool {
+    fn decodes(form: RdbType) -> bool {
         matches!(form.kind, kind::STRING | kind::BITMAP)
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, form: Form) -> Result<Option<Value>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<Value>, RdbError> {
         if form.kind == kind::BITMAP {
             return Ok(Some(Value::Str(bitmap::decode(decoder)?)));
         }
         Ok(Some(match decoder.input.stored()? {
-            Stored::Int(value) => Value::Int(value),
-            Stored::Bytes(text) => Value::Str(text),
+            StoredString::Int(value) => Value::Int(value),
+            StoredString::Bytes(text) => Value::Str(text),
         }))
     }
 
-    fn rebuild(&self, out: &mut Pieces<'_, '_>, key: &[u8]) {
+    fn rebuild(&self, out: &mut StreamingBuffer<'_, '_>, key: &[u8]) {
         rebuild(out, key, &self.to_bytes());
     }
 }

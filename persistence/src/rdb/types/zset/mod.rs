@@ -23,7 +23,7 @@ impl Codec for ZSetValue {
         }
     }
 
-    fn encode(&self, encoder: &Encoder, out: &mut Pieces<'_, '_>) {
+    fn encode(&self, encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>) {
         match self.encoding() {
             ZSetEncoding::Listpack(pack) if !pack.has_ambiguous_element() => encoder.pack(out, pack),
             ZSetEncoding::Listpack(_) | ZSetEncoding::Tree => {
@@ -33,17 +33,17 @@ impl Codec for ZSetValue {
                 for (member, score) in self.iter().rev() {
                     encoder.element(out, member);
                     out.extend_from_slice(&score.to_le_bytes());
-                    out.pass_on();
+                    out.flush_if_full();
                 }
             }
         }
     }
 
-    fn decodes(form: Form) -> bool {
+    fn decodes(form: RdbType) -> bool {
         matches!(form.kind, kind::ZSET | kind::ZSET_2 | kind::ZSET_LISTPACK | kind::ZSET_ZIPLIST)
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, form: Form) -> Result<Option<Value>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<Value>, RdbError> {
         let zset = match form.kind {
             kind::ZSET_LISTPACK => zset_of(decoder, form.kind, ZSET_LISTPACK)?,
             kind::ZSET_ZIPLIST => zset_of(decoder, form.kind, ZSET_ZIPLIST)?,
@@ -52,7 +52,7 @@ impl Codec for ZSetValue {
         Ok(zset.map(Value::of))
     }
 
-    fn rebuild(&self, out: &mut Pieces<'_, '_>, key: &[u8]) {
+    fn rebuild(&self, out: &mut StreamingBuffer<'_, '_>, key: &[u8]) {
         batches(out, b"ZADD", key, self.iter().map(|(member, score)| [double_text(score), member.to_vec()]));
     }
 }

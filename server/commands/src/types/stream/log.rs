@@ -3,7 +3,7 @@
 
 use super::*;
 use keyspace::types::stream::{AcksByGroup, Group as ConsumerGroup, TrimResult};
-use persistence::aof::wrapped::Wrapper;
+use persistence::aof::wrapped::CommandWrapper;
 
 /// The maximum number of IDs in a logged XCLAIM.
 const CLAIMED_MAX: usize = 1000;
@@ -161,12 +161,12 @@ pub(super) fn log_restored_state(cx: &mut Cx<'_>, key: &[u8]) {
     }
 }
 
-type WrappingLog<'a> = Wrapper<'a, &'a mut dyn FnMut(&[&[u8]])>;
+type WrappingLog<'a> = CommandWrapper<'a, &'a mut dyn FnMut(&[&[u8]])>;
 
 /// Calls `log` to write commands wrapped in EVAL, if the write log is active.
 pub(super) fn wrapped(cx: &mut Cx<'_>, key: &[u8], log: impl FnOnce(&mut WrappingLog<'_>)) {
     if cx.keys.is_logged() {
-        log(&mut Wrapper { key, emit: &mut |command| cx.keys.log_also(command) });
+        log(&mut CommandWrapper { key, emit: &mut |command| cx.keys.log_also(command) });
     }
 }
 

@@ -8,7 +8,7 @@ use command_table::Mode;
 use config::text_of;
 use os::{clock, say};
 use persistence::check::{check_aof_command, is_manifest_file};
-use persistence::storage::{Disk, Storage, View};
+use persistence::storage::{Disk, Storage, OverlayStorage};
 use std::io;
 use std::path::Path;
 
@@ -83,7 +83,7 @@ fn load(path: &Path) -> Result<(), Failure> {
     };
     let server = prepare(*start)?.into_server()?;
     let view = if is_manifest && aof_name == name {
-        let view = View::of(Disk::new("."));
+        let view = OverlayStorage::of(Disk::new("."));
         view.rename(&format!("{aof_folder}/{name}"), &format!("{aof_folder}/{name}.manifest"))?;
         view
     } else {

@@ -5,7 +5,7 @@ use crate::process::{failed, group_named};
 use config::{Settings, path_of};
 use os::{Listeners, check_writable};
 use persistence::aof::plan;
-use persistence::storage::{Disk, View, parent_folder};
+use persistence::storage::{Disk, OverlayStorage, parent_folder};
 use std::io;
 use std::path::Path;
 
@@ -42,7 +42,7 @@ fn check_data_files(settings: &Settings) -> io::Result<()> {
         }
         replaceable(&folder.join(&settings.appendfilename))?;
         // Ignore errors here. Loading the data reports a corrupt AOF.
-        let found = plan(&View::of(Disk::new(".")), &disk::aof_names(settings)).ok();
+        let found = plan(&OverlayStorage::of(Disk::new(".")), &disk::aof_names(settings)).ok();
         let last = found.and_then(|found| found.manifest.incrs.last().map(|last| folder.join(&last.name)));
         last.map_or(Ok(()), |last| writable(&last))?;
     } else if !settings.save.is_empty()

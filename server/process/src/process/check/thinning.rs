@@ -8,7 +8,7 @@ use keyspace::hash::hash;
 use os::memory;
 use persistence::aof::{AofNames, AofReader, Record, plan};
 use persistence::rdb::{Event, LoadedEntry, ReadOptions, Reader, has_magic};
-use persistence::storage::{Storage, View};
+use persistence::storage::{Storage, OverlayStorage};
 use protocol::ArgVec;
 use std::collections::HashSet;
 use std::io::{self, Read};
@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 pub(super) struct KeyDiscarder {
     /// The AOF, if the server has one.
-    aof: Option<(View, AofNames)>,
+    aof: Option<(OverlayStorage, AofNames)>,
     options: ReadOptions,
     is_on: AtomicBool,
     /// One key is always kept, because the loader treats an empty dataset differently.
@@ -29,7 +29,7 @@ pub(super) struct KeyDiscarder {
 }
 
 impl KeyDiscarder {
-    pub(super) fn new(aof: Option<(View, AofNames)>, options: ReadOptions) -> KeyDiscarder {
+    pub(super) fn new(aof: Option<(OverlayStorage, AofNames)>, options: ReadOptions) -> KeyDiscarder {
         let (is_on, has_kept_one, named, freed_keys, freed_bytes) = Default::default();
         KeyDiscarder { aof, options, is_on, has_kept_one, named, freed_keys, freed_bytes }
     }
@@ -82,7 +82,7 @@ impl KeyDiscarder {
     }
 
     /// Returns what follows the RDB preamble of a file.
-    fn commands_of(&self, view: &View, path: &str) -> Option<Box<dyn Read>> {
+    fn commands_of(&self, view: &OverlayStorage, path: &str) -> Option<Box<dyn Read>> {
         let mut head = Vec::new();
         view.read(path).ok()?.take(9).read_to_end(&mut head).ok()?;
         let file = view.read(path).ok()?;
