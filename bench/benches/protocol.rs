@@ -4,7 +4,7 @@
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use protocol::reply::write_command;
-use protocol::request::{Limits, Progress, Step};
+use protocol::request::{Limits, RequestParser, ParseStep};
 use protocol::slot_of;
 use std::hint::black_box;
 
@@ -17,17 +17,17 @@ fn commands(args: &[&[u8]], count: usize) -> Vec<u8> {
 }
 
 /// Parses all commands in a buffer and returns their number.
-fn parse(bytes: &[u8], progress: &mut Progress) -> usize {
+fn parse(bytes: &[u8], progress: &mut RequestParser) -> usize {
     let (mut start, mut count) = (0, 0);
     while start < bytes.len() {
         progress.reset();
         match progress.advance(&bytes[start..], &LIMITS) {
-            Ok(Step::Command { consumed } | Step::Inline { consumed, .. } | Step::Nothing { consumed }) => {
+            Ok(ParseStep::Command { consumed } | ParseStep::Inline { consumed, .. } | ParseStep::Nothing { consumed }) => {
                 black_box(&progress.ranges);
                 start += consumed;
                 count += 1;
             }
-            Ok(Step::NeedMore) | Err(_) => unreachable!("the buffer contains only complete commands"),
+            Ok(ParseStep::NeedMore) | Err(_) => unreachable!("the buffer contains only complete commands"),
         }
     }
     count
@@ -46,7 +46,7 @@ fn bench_parse(c: &mut Criterion) {
         ("16 times SET of 64 bytes", commands(&[b"SET", b"key:000000000001", &value], 16), 16),
         ("MSET of 10 keys", commands(&many, 1), 1),
     ] {
-        let mut progress = Progress::default();
+        let mut progress = RequestParser::default();
         assert_eq!(parse(&bytes, &mut progress), count);
         group.throughput(Throughput::Bytes(bytes.len() as u64));
         group.bench_function(name, |b| b.iter(|| parse(black_box(&bytes), &mut progress)));

@@ -17,7 +17,7 @@
 
 use crate::aof::{AofReader, Record};
 use crate::rdb::{Dialect, Event, Fork, Reader};
-use protocol::json_rules::{Rules, Writer};
+use protocol::json_rules::{JsonSemantics, JsonWriteOrigin};
 use std::io::Read;
 
 /// Identifies a release that marks its JSON writes. Appears as an AUX field in the base, and as the last word of a
@@ -46,7 +46,7 @@ pub struct Hints {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BaseOrigin {
     /// The server that wrote the commands, if the AOF has no boundaries.
-    pub writer: Writer,
+    pub writer: JsonWriteOrigin,
     /// Balas must mark its own JSON writes in this AOF.
     pub needs_marks: bool,
     /// Balas 0.3 is a likely writer, although the base does not show it.
@@ -56,7 +56,7 @@ pub struct BaseOrigin {
 /// A base that consists of commands.
 impl Default for BaseOrigin {
     fn default() -> BaseOrigin {
-        BaseOrigin { writer: Writer::Unknown, needs_marks: true, may_be_balas: true }
+        BaseOrigin { writer: JsonWriteOrigin::Unknown, needs_marks: true, may_be_balas: true }
     }
 }
 
@@ -92,10 +92,10 @@ impl BaseOrigin {
         let lacks_evidence = hints.is_first_base && is_valkey && !hints.is_configured_as_valkey;
         let may_be_balas = is_written_as_base && is_named(producer) && (is_expected || lacks_evidence);
         let writer = match (is_balas, is_valkey) {
-            (true, true) if has_sign => Writer::Unknown,
-            (true, _) => Writer::Balas,
-            (false, true) if may_be_balas => Writer::Unknown,
-            (false, true) => Writer::Valkey,
+            (true, true) if has_sign => JsonWriteOrigin::Unknown,
+            (true, _) => JsonWriteOrigin::Balas,
+            (false, true) if may_be_balas => JsonWriteOrigin::Unknown,
+            (false, true) => JsonWriteOrigin::Valkey,
             (false, false) => writer_of_redis(producer),
         };
         BaseOrigin { writer, needs_marks: is_valkey || !is_balas, may_be_balas }
@@ -104,44 +104,44 @@ impl BaseOrigin {
     /// Infers the writer from the root path of a JSON.SET in a command-format base. Valkey writes `.`, and Balas writes
     /// `$`.
     pub fn of_commands(root: &[u8]) -> BaseOrigin {
-        BaseOrigin { writer: if root == b"." { Writer::Valkey } else { Writer::Balas }, ..BaseOrigin::default() }
+        BaseOrigin { writer: if root == b"." { JsonWriteOrigin::Valkey } else { JsonWriteOrigin::Balas }, ..BaseOrigin::default() }
     }
 }
 
-/// Returns the `Writer` that corresponds to a Redis server with this dialect.
-pub fn writer_of_redis(dialect: Dialect) -> Writer {
-    if dialect.reads(Dialect::Redis88) { Writer::Redis } else { Writer::EarlierRedis }
+/// Returns the `JsonWriteOrigin` that corresponds to a Redis server with this dialect.
+pub fn writer_of_redis(dialect: Dialect) -> JsonWriteOrigin {
+    if dialect.reads(Dialect::Redis88) { JsonWriteOrigin::Redis } else { JsonWriteOrigin::EarlierRedis }
 }
 
 /// Returns the annotation that records the semantics of the commands since the last boundary.
-pub fn note(rules: Rules) -> String {
+pub fn note(rules: JsonSemantics) -> String {
     format!("{NOTE}{}\r\n", name_of(rules))
 }
 
 /// Returns the name of the rules in annotations and in `json-log-rules`.
-pub fn name_of(rules: Rules) -> &'static str {
-    if rules == Rules::Valkey { "valkey" } else { "redis" }
+pub fn name_of(rules: JsonSemantics) -> &'static str {
+    if rules == JsonSemantics::Valkey { "valkey" } else { "redis" }
 }
 
-/// One way to replay the tail. [`Writer::Unknown`] uses Redis' rules, as Balas 0.3 did.
+/// One way to replay the tail. [`JsonWriteOrigin::Unknown`] uses Redis' rules, as Balas 0.3 did.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Attempt {
     /// The files or `json-log-rules` name the writer.
-    Certain(Writer),
+    Certain(JsonWriteOrigin),
     /// Ends at the first command that this writer cannot have logged.
-    Strict(Writer),
+    Strict(JsonWriteOrigin),
     /// Skips commands that do not fit the data, as Balas 0.3 did.
-    Lenient(Writer),
+    Lenient(JsonWriteOrigin),
 }
 
 impl Attempt {
-    pub fn writer(self) -> Writer {
+    pub fn writer(self) -> JsonWriteOrigin {
         let (Attempt::Certain(writer) | Attempt::Strict(writer) | Attempt::Lenient(writer)) = self;
         writer
     }
 
-    pub fn rules(self) -> Rules {
-        if self.writer() == Writer::Valkey { Rules::Valkey } else { Rules::Redis }
+    pub fn rules(self) -> JsonSemantics {
+        if self.writer() == JsonWriteOrigin::Valkey { JsonSemantics::Valkey } else { JsonSemantics::Redis }
     }
 }
 
@@ -149,7 +149,7 @@ impl Attempt {
 #[derive(Default)]
 pub struct Boundaries {
     /// The end position of each run of commands, and the run's semantics. Adjacent runs have different semantics.
-    ends: Vec<(AofPosition, Rules)>,
+    ends: Vec<(AofPosition, JsonSemantics)>,
     /// Whether the last boundary is a shutdown seal from a release that did not mark JSON writes.
     is_last_unsigned: bool,
     /// Whether any boundary comes from a release that marks JSON writes.
@@ -162,10 +162,10 @@ impl Boundaries {
         let text = str::from_utf8(line).unwrap_or_default().trim_end();
         let is_short_seal = text.len() == 9 && text.bytes().skip(1).all(|byte| byte.is_ascii_hexdigit());
         let rules = match text.strip_prefix(NOTE) {
-            Some("valkey") => Rules::Valkey,
-            Some(_) => Rules::Redis,
+            Some("valkey") => JsonSemantics::Valkey,
+            Some(_) => JsonSemantics::Redis,
             None if is_short_seal || text.starts_with(RUNNING_SEAL) || text.starts_with(FINAL_SEAL) => {
-                Rules::Redis
+                JsonSemantics::Redis
             }
             None => return,
         };
@@ -190,31 +190,31 @@ impl Boundaries {
     }
 
     /// Returns the rules of a command before the last boundary, and `None` for the tail.
-    pub fn rules_at(&self, place: AofPosition) -> Option<Rules> {
+    pub fn rules_at(&self, place: AofPosition) -> Option<JsonSemantics> {
         self.ends.get(self.ends.partition_point(|(end, _)| *end < place)).map(|(_, rules)| *rules)
     }
 
     /// Returns the ways to replay the tail, starting with the most likely one.
     pub fn attempts(&self, base: BaseOrigin) -> Vec<Attempt> {
         match self.writer_of_tail(base) {
-            Writer::Balas => vec![Attempt::Certain(Writer::Balas)],
-            Writer::Valkey => vec![Attempt::Strict(Writer::Valkey), Attempt::Strict(Writer::Unknown)],
-            Writer::Unknown => vec![
-                Attempt::Strict(Writer::Unknown),
-                Attempt::Strict(Writer::Valkey),
-                Attempt::Lenient(Writer::Unknown),
+            JsonWriteOrigin::Balas => vec![Attempt::Certain(JsonWriteOrigin::Balas)],
+            JsonWriteOrigin::Valkey => vec![Attempt::Strict(JsonWriteOrigin::Valkey), Attempt::Strict(JsonWriteOrigin::Unknown)],
+            JsonWriteOrigin::Unknown => vec![
+                Attempt::Strict(JsonWriteOrigin::Unknown),
+                Attempt::Strict(JsonWriteOrigin::Valkey),
+                Attempt::Lenient(JsonWriteOrigin::Unknown),
             ],
             redis if base.may_be_balas => vec![Attempt::Lenient(redis)],
             redis => vec![Attempt::Strict(redis)],
         }
     }
 
-    fn writer_of_tail(&self, base: BaseOrigin) -> Writer {
+    fn writer_of_tail(&self, base: BaseOrigin) -> JsonWriteOrigin {
         match self.ends.last() {
             None => base.writer,
-            Some(_) if self.is_last_unsigned || !base.needs_marks => Writer::Balas,
-            Some(_) if base.writer == Writer::Balas && !self.is_any_signed => Writer::Balas,
-            Some(_) => Writer::Unknown,
+            Some(_) if self.is_last_unsigned || !base.needs_marks => JsonWriteOrigin::Balas,
+            Some(_) if base.writer == JsonWriteOrigin::Balas && !self.is_any_signed => JsonWriteOrigin::Balas,
+            Some(_) => JsonWriteOrigin::Unknown,
         }
     }
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use keyspace::table::Item;
 use keyspace::{Entry, Object, ValueRef, with_value};
-use protocol::request::{Limits, Progress, Step};
+use protocol::request::{Limits, RequestParser, ParseStep};
 
 use crate::aof::commands::command;
 use crate::pieces::StreamingBuffer;
@@ -64,8 +64,8 @@ pub fn raw_parts<R: Read, E: From<RdbError>>(
 
 fn count_commands(mut bytes: &[u8]) -> usize {
     let limits = Limits { bulk_max: bytes.len() as i64, unauthenticated: false };
-    let (mut progress, mut count) = (Progress::default(), 0);
-    while let Ok(Step::Command { consumed }) = progress.advance(bytes, &limits) {
+    let (mut progress, mut count) = (RequestParser::default(), 0);
+    while let Ok(ParseStep::Command { consumed }) = progress.advance(bytes, &limits) {
         (bytes, count) = (&bytes[consumed..], count + 1);
         progress.reset();
     }

@@ -2,7 +2,7 @@
 
 /// A type that Balas does not have.
 #[derive(PartialEq, Eq, Debug)]
-pub struct AbsentType {
+pub struct UnsupportedType {
     /// The reply to TYPE.
     pub name: &'static str,
     /// The human-readable name, in plural form.
@@ -11,11 +11,11 @@ pub struct AbsentType {
     commands: &'static str,
 }
 
-const fn row(name: &'static str, title: &'static str, commands: &'static str) -> AbsentType {
-    AbsentType { name, title, commands }
+const fn row(name: &'static str, title: &'static str, commands: &'static str) -> UnsupportedType {
+    UnsupportedType { name, title, commands }
 }
 
-const TABLE: &[AbsentType] = &[
+const TABLE: &[UnsupportedType] = &[
     row(
         "array",
         "arrays",
@@ -36,12 +36,12 @@ const TABLE: &[AbsentType] = &[
     row("bloomfltr", "the Bloom filters of Valkey", "bf.load"),
 ];
 
-impl AbsentType {
-    pub fn named(name: &str) -> Option<&'static AbsentType> {
+impl UnsupportedType {
+    pub fn named(name: &str) -> Option<&'static UnsupportedType> {
         TABLE.iter().find(|absent| absent.name == name)
     }
 
-    pub fn of_command(name: &[u8]) -> Option<&'static AbsentType> {
+    pub fn of_command(name: &[u8]) -> Option<&'static UnsupportedType> {
         let prefix = name.split_inclusive(|&byte| byte == b'.').next()?;
         let is_meant =
             |known: &str| [name, prefix].iter().any(|it| it.eq_ignore_ascii_case(known.as_bytes()));

@@ -1,6 +1,6 @@
 //! Incremental parsers for RESP2 and RESP3 replies.
 //!
-//! [`Decoder`] builds values, and [`Skipper`] only finds reply boundaries. Both consume as much input as they can
+//! [`Decoder`] builds values, and [`ReplySkipper`] only finds reply boundaries. Both consume as much input as they can
 //! parse, and resume when more arrives. Memory is allocated only for data that has arrived.
 
 use crate::number::parse_i64;
@@ -186,9 +186,9 @@ fn text_value(kind: u8, bytes: &[u8]) -> Result<Value, InvalidReply> {
     })
 }
 
-/// A reply that [`Skipper`] has found.
+/// A reply that [`ReplySkipper`] has found.
 #[derive(PartialEq, Eq, Debug)]
-pub enum Skipped<'a> {
+pub enum SkippedReply<'a> {
     /// An error reply, with its text.
     Error(&'a [u8]),
     Push,
@@ -197,20 +197,20 @@ pub enum Skipped<'a> {
 
 /// Finds the ends of replies without allocating memory, for programs that only count them.
 #[derive(Default, Debug)]
-pub struct Skipper {
+pub struct ReplySkipper {
     /// The number of values that the current reply still needs. 0 between two replies.
     missing: usize,
     is_push: bool,
 }
 
-impl Skipper {
+impl ReplySkipper {
     /// Like [`Decoder::decode`].
     #[inline]
-    pub fn skip<'a>(&mut self, input: &mut &'a [u8]) -> Result<Option<Skipped<'a>>, InvalidReply> {
+    pub fn skip<'a>(&mut self, input: &mut &'a [u8]) -> Result<Option<SkippedReply<'a>>, InvalidReply> {
         while let Some(token) = take_token(input, &Limits::CLIENT)? {
             if self.missing == 0 {
                 if let Token::Text { kind: b'-' | b'!', bytes } = token {
-                    return Ok(Some(Skipped::Error(bytes)));
+                    return Ok(Some(SkippedReply::Error(bytes)));
                 }
                 self.is_push = matches!(token, Token::Aggregate { kind: b'>', .. });
                 self.missing = 1;
@@ -223,7 +223,7 @@ impl Skipper {
             };
             self.missing = (self.missing - 1).checked_add(following).ok_or(InvalidReply::Length)?;
             if self.missing == 0 {
-                return Ok(Some(if self.is_push { Skipped::Push } else { Skipped::Other }));
+                return Ok(Some(if self.is_push { SkippedReply::Push } else { SkippedReply::Other }));
             }
         }
         Ok(None)
@@ -276,12 +276,12 @@ mod tests {
     fn all_types_are_skipped_wherever_the_input_is_split() {
         for (bytes, value) in examples() {
             let expected = match &value {
-                Value::Error(text) => Skipped::Error(text),
-                Value::Push(_) => Skipped::Push,
-                _ => Skipped::Other,
+                Value::Error(text) => SkippedReply::Error(text),
+                Value::Push(_) => SkippedReply::Push,
+                _ => SkippedReply::Other,
             };
             for split in 0..bytes.len() {
-                let (mut skipper, mut first) = (Skipper::default(), &bytes[..split]);
+                let (mut skipper, mut first) = (ReplySkipper::default(), &bytes[..split]);
                 assert_eq!(skipper.skip(&mut first), Ok(None), "{value:?} at {split}");
                 let mut rest = &bytes[split - first.len()..];
                 assert_eq!(skipper.skip(&mut rest).unwrap().as_ref(), Some(&expected));
@@ -316,7 +316,7 @@ mod tests {
         fn both_readers_find_the_same_end(text in r"([*%~>|$:+_-][0-2]?\r\n|a\r\n){0,12}") {
             let (mut decoded, mut skipped) = (text.as_bytes(), text.as_bytes());
             let found = Decoder::new(Limits::CLIENT).decode(&mut decoded).map(|value| value.is_some());
-            prop_assert_eq!(found, Skipper::default().skip(&mut skipped).map(|reply| reply.is_some()));
+            prop_assert_eq!(found, ReplySkipper::default().skip(&mut skipped).map(|reply| reply.is_some()));
             prop_assert_eq!(decoded, skipped);
         }
     }

@@ -7,14 +7,14 @@
 
 /// Which server's path and write semantics a JSON command follows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Rules {
+pub enum JsonSemantics {
     Redis,
     Valkey,
 }
 
 /// The server that has logged a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Writer {
+pub enum JsonWriteOrigin {
     /// Balas, whose unmarked commands have Redis semantics.
     #[default]
     Balas,
@@ -26,16 +26,16 @@ pub enum Writer {
     Unknown,
 }
 
-impl Writer {
+impl JsonWriteOrigin {
     /// Returns the writer to assume for commands with known semantics.
-    pub fn with(rules: Rules) -> Writer {
-        if rules == Rules::Valkey { Writer::Valkey } else { Writer::Balas }
+    pub fn with(rules: JsonSemantics) -> JsonWriteOrigin {
+        if rules == JsonSemantics::Valkey { JsonWriteOrigin::Valkey } else { JsonWriteOrigin::Balas }
     }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Mark {
-    pub rules: Rules,
+pub struct SemanticsMark {
+    pub rules: JsonSemantics,
     /// Whether Redis and Valkey produce the same document, except possibly for member order.
     pub is_portable: bool,
 }
@@ -78,24 +78,24 @@ fn is_prefix(bytes: &[u8]) -> bool {
 }
 
 /// Returns whether a server with these semantics would get the same result as Balas from the logged command `name`.
-pub fn is_safe_for(rules: Rules, name: &[u8]) -> bool {
+pub fn is_safe_for(rules: JsonSemantics, name: &[u8]) -> bool {
     !is_write(name)
-        || Mark::of(name).map_or(rules == Rules::Redis, |mark| mark.is_portable || mark.rules == rules)
+        || SemanticsMark::of(name).map_or(rules == JsonSemantics::Redis, |mark| mark.is_portable || mark.rules == rules)
 }
 
-impl Mark {
+impl SemanticsMark {
     /// Returns the mark in the name of a command.
-    pub fn of(name: &[u8]) -> Option<Mark> {
-        let both = |rules| [false, true].map(|is_portable| Mark { rules, is_portable });
-        [Rules::Redis, Rules::Valkey].into_iter().flat_map(both).find(|mark| name.starts_with(mark.prefix()))
+    pub fn of(name: &[u8]) -> Option<SemanticsMark> {
+        let both = |rules| [false, true].map(|is_portable| SemanticsMark { rules, is_portable });
+        [JsonSemantics::Redis, JsonSemantics::Valkey].into_iter().flat_map(both).find(|mark| name.starts_with(mark.prefix()))
     }
 
     fn prefix(self) -> &'static [u8; PREFIX_LEN] {
         match (self.rules, self.is_portable) {
-            (Rules::Redis, false) => b"JsoN.",
-            (Rules::Redis, true) => b"JsON.",
-            (Rules::Valkey, false) => b"jsOn.",
-            (Rules::Valkey, true) => b"jSOn.",
+            (JsonSemantics::Redis, false) => b"JsoN.",
+            (JsonSemantics::Redis, true) => b"JsON.",
+            (JsonSemantics::Valkey, false) => b"jsOn.",
+            (JsonSemantics::Valkey, true) => b"jSOn.",
         }
     }
 
@@ -116,12 +116,12 @@ mod tests {
 
     #[test]
     fn a_marked_name_is_the_same_command() {
-        for (rules, other) in [(Rules::Redis, Rules::Valkey), (Rules::Valkey, Rules::Redis)] {
+        for (rules, other) in [(JsonSemantics::Redis, JsonSemantics::Valkey), (JsonSemantics::Valkey, JsonSemantics::Redis)] {
             for is_portable in [false, true] {
-                let (mark, plain) = (Mark { rules, is_portable }, b"JSON.SET");
+                let (mark, plain) = (SemanticsMark { rules, is_portable }, b"JSON.SET");
                 let name = mark.on(plain);
                 assert!(name.eq_ignore_ascii_case(plain));
-                assert_eq!(Mark::of(&name), Some(mark));
+                assert_eq!(SemanticsMark::of(&name), Some(mark));
                 assert_eq!((is_safe_for(rules, &name), is_safe_for(other, &name)), (true, is_portable));
             }
         }
@@ -130,9 +130,9 @@ mod tests {
     #[test]
     fn usual_spellings_have_no_mark() {
         for name in ["JSON.SET", "json.set", "Json.Set", "json.SET"].map(str::as_bytes) {
-            assert_eq!(Mark::of(name), None);
-            assert!(is_safe_for(Rules::Redis, name) && !is_safe_for(Rules::Valkey, name));
+            assert_eq!(SemanticsMark::of(name), None);
+            assert!(is_safe_for(JsonSemantics::Redis, name) && !is_safe_for(JsonSemantics::Valkey, name));
         }
-        assert!(is_safe_for(Rules::Valkey, b"SET") && is_safe_for(Rules::Valkey, b"JSON.GET"));
+        assert!(is_safe_for(JsonSemantics::Valkey, b"SET") && is_safe_for(JsonSemantics::Valkey, b"JSON.GET"));
     }
 }

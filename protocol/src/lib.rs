@@ -1,6 +1,6 @@
 //! The Redis client protocol: RESP2 and RESP3, inline commands, hash slots, redirects and error messages.
 //!
-//! Start with [`request::Progress`], which parses commands. Handlers read the arguments through [`Argv`] and [`Args`],
+//! Start with [`request::RequestParser`], which parses commands. Handlers read the arguments through [`Argv`] and [`Args`],
 //! and respond with a [`Reply`] or a [`ReplyError`]. Clients parse replies into [`Value`]s with a [`Decoder`]. [`Slot`]
 //! maps keys to hash slots.
 //!
@@ -37,9 +37,9 @@ pub mod request;
 mod value;
 mod decode;
 
-pub use absent::AbsentType;
+pub use absent::UnsupportedType;
 pub use args::{ArgVec, Args, Argv};
-pub use decode::{Decoder, InvalidReply, Limits, Skipped, Skipper};
+pub use decode::{Decoder, InvalidReply, Limits, SkippedReply, ReplySkipper};
 pub use error::{ErrorKind, ReplyError};
 pub use module::{Module, Modules};
 pub use reply::{Reply, Resp};

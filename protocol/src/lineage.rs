@@ -29,7 +29,7 @@ pub struct Term {
 
 /// The origin of the files that a node loaded at startup. This matters only until the node has writes of its own.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Start {
+pub enum FileOrigin {
     /// The node wrote the files itself.
     #[default]
     Own,
@@ -41,11 +41,11 @@ pub enum Start {
     Restored,
 }
 
-const STARTS: [(Start, &str); 4] = [
-    (Start::Own, "own"),
-    (Start::Unknown, "unknown"),
-    (Start::Replaced, "replaced"),
-    (Start::Restored, "restored"),
+const STARTS: [(FileOrigin, &str); 4] = [
+    (FileOrigin::Own, "own"),
+    (FileOrigin::Unknown, "unknown"),
+    (FileOrigin::Replaced, "replaced"),
+    (FileOrigin::Restored, "restored"),
 ];
 
 const BLANK: &str = "blank";
@@ -58,7 +58,7 @@ pub struct Lineage {
     pub terms: Vec<Term>,
     /// Whether the dataset has keys or functions, excluding those written in provisional terms.
     pub has_keys: bool,
-    pub start: Start,
+    pub start: FileOrigin,
     /// The dataset has never had any data, on any node.
     pub is_blank: bool,
 }
@@ -125,7 +125,7 @@ impl Lineage {
     /// Replacing the master requires an operator's decision, or proof that the master has lost writes from its own
     /// history. Unrelated data proves nothing, because an operator may have put it there.
     pub fn outranks(&self, master: &Lineage, was_linked: bool) -> bool {
-        if self.start == Start::Restored {
+        if self.start == FileOrigin::Restored {
             return true;
         }
         if master.is_blank && !was_linked {
@@ -148,7 +148,7 @@ impl Lineage {
     pub fn succeeds(&self, master: &Lineage) -> bool {
         master.is_provisional()
             && !(self.is_blank && master.has_keys)
-            && matches!(master.start, Start::Own | Start::Unknown)
+            && matches!(master.start, FileOrigin::Own | FileOrigin::Unknown)
             && self.fork(master).is_some_and(|(own, its)| {
                 counts(&self.terms[own + 1..])
                     && !counts(&master.terms[its + 1..])
@@ -159,7 +159,7 @@ impl Lineage {
     /// Returns whether an operator may have deliberately rolled back to the term at `index`. This is false for a
     /// provisional term: it started from the files in question, so any node that shares it has already accepted them.
     fn may_be_backup_of(&self, index: usize) -> bool {
-        self.start == Start::Unknown && !self.terms[index].is_provisional
+        self.start == FileOrigin::Unknown && !self.terms[index].is_provisional
     }
 
     /// Returns the indexes of the newest common term, in this lineage and in the other.

@@ -8,7 +8,7 @@
 //! Most proxies change an address or a port, so only a *direct* link counts: both ends see the same two addresses and
 //! ports. A transparent proxy changes nothing, but its close reaches both ends.
 //!
-//! **Invariant:** both ends apply [`is_evidence`]. If peers conclude from a close that a master has exited, but it is
+//! **Invariant:** both ends apply [`indicates_peer_exit`]. If peers conclude from a close that a master has exited, but it is
 //! still running, then that master concludes from the same close that it has lost their support.
 
 use std::net::SocketAddr;
@@ -21,20 +21,20 @@ pub fn grace_period_ms(timeout_ms: i64) -> i64 {
 
 /// A digest of the two addresses and ports of a connection, as one end sees them. It is never 0.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Endpoints(u64);
+pub struct EndpointsDigest(u64);
 
-impl Endpoints {
+impl EndpointsDigest {
     /// `from` is the end that has opened the connection.
-    pub fn new(from: SocketAddr, to: SocketAddr) -> Endpoints {
+    pub fn new(from: SocketAddr, to: SocketAddr) -> EndpointsDigest {
         let text = |end: SocketAddr| format!("{} {} ", end.ip().to_canonical(), end.port());
         // FNV-1a. The digest must be stable across versions, which the standard library's hasher does not guarantee.
         let add = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
-        Endpoints((text(from) + &text(to)).bytes().fold(0xcbf2_9ce4_8422_2325, add).max(1))
+        EndpointsDigest((text(from) + &text(to)).bytes().fold(0xcbf2_9ce4_8422_2325, add).max(1))
     }
 
     /// Decodes a digest received from a peer. Peers that do not support this check send 0.
-    pub fn from_bits(bits: u64) -> Option<Endpoints> {
-        (bits != 0).then_some(Endpoints(bits))
+    pub fn from_bits(bits: u64) -> Option<EndpointsDigest> {
+        (bits != 0).then_some(EndpointsDigest(bits))
     }
 
     pub fn bits(self) -> u64 {
@@ -44,7 +44,7 @@ impl Endpoints {
 
 /// How a connection to a peer ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum LinkEnd {
+pub enum CloseKind {
     /// An orderly close, with a FIN.
     Closed,
     /// With a reset, a timeout or another error.
@@ -53,32 +53,32 @@ pub enum LinkEnd {
 
 /// Returns whether the way a connection ended is evidence that the peer exited. `own` is the local digest of its
 /// endpoints, and `peers` is the digest that the peer reported.
-pub fn is_evidence(end: LinkEnd, own: Endpoints, peers: Option<Endpoints>) -> bool {
-    end == LinkEnd::Closed && peers == Some(own)
+pub fn indicates_peer_exit(end: CloseKind, own: EndpointsDigest, peers: Option<EndpointsDigest>) -> bool {
+    end == CloseKind::Closed && peers == Some(own)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn endpoints(from: &str, to: &str) -> Endpoints {
-        Endpoints::new(from.parse().expect("an address"), to.parse().expect("an address"))
+    fn endpoints(from: &str, to: &str) -> EndpointsDigest {
+        EndpointsDigest::new(from.parse().expect("an address"), to.parse().expect("an address"))
     }
 
     #[test]
     fn only_an_orderly_close_of_a_direct_link_is_evidence() {
         let own = endpoints("10.0.0.1:40000", "10.0.0.2:16379");
         let mapped = endpoints("[::ffff:10.0.0.1]:40000", "[::ffff:10.0.0.2]:16379");
-        assert!(is_evidence(LinkEnd::Closed, own, Endpoints::from_bits(mapped.bits())));
-        assert!(!is_evidence(LinkEnd::Broken, own, Some(own)));
-        assert!(!is_evidence(LinkEnd::Closed, own, Endpoints::from_bits(0)));
+        assert!(indicates_peer_exit(CloseKind::Closed, own, EndpointsDigest::from_bits(mapped.bits())));
+        assert!(!indicates_peer_exit(CloseKind::Broken, own, Some(own)));
+        assert!(!indicates_peer_exit(CloseKind::Closed, own, EndpointsDigest::from_bits(0)));
         for (from, to) in [
             ("10.0.0.1:40001", "10.0.0.2:16379"),
             ("10.0.0.3:40000", "10.0.0.2:16379"),
             ("10.0.0.1:40000", "10.0.0.3:16379"),
             ("10.0.0.1:40000", "10.0.0.2:16380"),
         ] {
-            assert!(!is_evidence(LinkEnd::Closed, own, Some(endpoints(from, to))), "{from} {to}");
+            assert!(!indicates_peer_exit(CloseKind::Closed, own, Some(endpoints(from, to))), "{from} {to}");
         }
     }
 }

@@ -11,7 +11,7 @@ pub enum Module {
 }
 
 /// The properties of one module.
-struct Row {
+struct ModuleInfo {
     /// The name in MODULE LIST.
     name: &'static str,
     /// The version in MODULE LIST: 10,000 × major + 100 × minor + patch.
@@ -22,21 +22,21 @@ struct Row {
     libraries: &'static [&'static str],
 }
 
-const TABLE: [Row; Module::ALL.len()] = [
-    Row { name: "ReJSON", version: 80800, witness: "JSON.SET", libraries: &["rejson", "redisjson", "json"] },
-    Row {
+const TABLE: [ModuleInfo; Module::ALL.len()] = [
+    ModuleInfo { name: "ReJSON", version: 80800, witness: "JSON.SET", libraries: &["rejson", "redisjson", "json"] },
+    ModuleInfo {
         name: "bf",
         version: 80800,
         witness: "BF.LOADCHUNK",
         libraries: &["redisbloom", "rebloom", "valkey_bloom"],
     },
-    Row { name: "search", version: 80200, witness: "FT.CREATE", libraries: &["redisearch", "search"] },
+    ModuleInfo { name: "search", version: 80200, witness: "FT.CREATE", libraries: &["redisearch", "search"] },
 ];
 
 impl Module {
     pub const ALL: [Module; 3] = [Module::Json, Module::Bloom, Module::Search];
 
-    const fn row(self) -> &'static Row {
+    const fn row(self) -> &'static ModuleInfo {
         &TABLE[self as usize]
     }
 

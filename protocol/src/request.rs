@@ -1,6 +1,6 @@
 //! Parses commands: RESP arrays of bulk strings, and inline commands.
 //!
-//! If a command has not arrived completely, [`Progress`] remembers the position, and parsing continues there when
+//! If a command has not arrived completely, [`RequestParser`] remembers the position, and parsing continues there when
 //! more bytes have arrived. The arguments stay in the query buffer: the result is their ranges, relative to the first
 //! byte of the command. The caller removes the bytes of the command after it has run it.
 
@@ -28,8 +28,8 @@ pub struct Limits {
 
 /// The result of parsing the bytes that have arrived.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Step {
-    /// A complete command of `consumed` bytes. Its arguments are in [`Progress::ranges`].
+pub enum ParseStep {
+    /// A complete command of `consumed` bytes. Its arguments are in [`RequestParser::ranges`].
     Command { consumed: usize },
     /// A complete inline command that owns its arguments, because they can contain escape sequences.
     Inline { consumed: usize, args: ArgVec },
@@ -41,7 +41,7 @@ pub enum Step {
 
 /// The state of the parser for the command at the start of the query buffer.
 #[derive(Default, Debug)]
-pub struct Progress {
+pub struct RequestParser {
     /// The number of parsed bytes.
     at: usize,
     /// The number of arguments that are not parsed yet. 0 before the header of the array is parsed.
@@ -52,7 +52,7 @@ pub struct Progress {
     pub ranges: Vec<Range>,
 }
 
-impl Progress {
+impl RequestParser {
     /// Prepares for the next command, and keeps the allocated memory.
     #[inline]
     pub fn reset(&mut self) {
@@ -77,7 +77,7 @@ impl Progress {
     }
 
     /// Returns the number of parsed bytes of the current command.
-    pub fn understood(&self) -> usize {
+    pub fn parsed_len(&self) -> usize {
         self.at
     }
 
@@ -94,11 +94,11 @@ impl Progress {
         Some(len)
     }
 
-    /// Like [`Progress::advance`], but also accepts a completely parsed command that has not run yet.
+    /// Like [`RequestParser::advance`], but also accepts a completely parsed command that has not run yet.
     #[inline]
-    pub fn resume(&mut self, buf: &[u8], limits: &Limits) -> Result<Step, ReplyError> {
+    pub fn resume(&mut self, buf: &[u8], limits: &Limits) -> Result<ParseStep, ReplyError> {
         if self.remaining == 0 && self.at > 0 {
-            return Ok(Step::Command { consumed: self.at });
+            return Ok(ParseStep::Command { consumed: self.at });
         }
         self.advance(buf, limits)
     }
@@ -106,10 +106,10 @@ impl Progress {
     /// Continues parsing. `buf` must start with the first byte of the command and still contain all earlier bytes.
     ///
     /// After an error, the caller must send it as the reply and close the connection.
-    pub fn advance(&mut self, buf: &[u8], limits: &Limits) -> Result<Step, ReplyError> {
+    pub fn advance(&mut self, buf: &[u8], limits: &Limits) -> Result<ParseStep, ReplyError> {
         if self.remaining == 0 {
             match buf.first() {
-                None => return Ok(Step::NeedMore),
+                None => return Ok(ParseStep::NeedMore),
                 Some(b'*') => {}
                 Some(_) => return self.plain_inline(buf).map_or_else(|| inline(buf), Ok),
             }
@@ -118,14 +118,14 @@ impl Progress {
                 [_, digit @ b'1'..=b'9', b'\r', b'\n', ..] => (i64::from(digit - b'0'), 4),
                 _ => match self.array_head(buf)? {
                     Some(head) => head,
-                    None => return Ok(Step::NeedMore),
+                    None => return Ok(ParseStep::NeedMore),
                 },
             };
             if limits.unauthenticated && count > UNAUTHENTICATED_ARGS_MAX {
                 return Err(protocol_error("unauthenticated multibulk length"));
             }
             if count <= 0 {
-                return Ok(Step::Nothing { consumed: next });
+                return Ok(ParseStep::Nothing { consumed: next });
             }
             self.at = next;
             self.remaining = count;
@@ -136,23 +136,23 @@ impl Progress {
                 Some(len) => len,
                 None => match self.bulk_head(buf, limits)? {
                     Some(len) => len,
-                    None => return Ok(Step::NeedMore),
+                    None => return Ok(ParseStep::NeedMore),
                 },
             };
             if buf.len() - self.at < len + 2 {
                 self.bulk = Some(len);
-                return Ok(Step::NeedMore);
+                return Ok(ParseStep::NeedMore);
             }
             self.ranges.push(range(self.at, len)?);
             self.at += len + 2;
             self.bulk = None;
             self.remaining -= 1;
         }
-        Ok(Step::Command { consumed: self.at })
+        Ok(ParseStep::Command { consumed: self.at })
     }
 
     /// Parses a short inline command whose words are separated by single spaces and have no quotes, without copying them.
-    fn plain_inline(&mut self, buf: &[u8]) -> Option<Step> {
+    fn plain_inline(&mut self, buf: &[u8]) -> Option<ParseStep> {
         const SHORT: usize = 256;
         let mut start = 0;
         for (at, &byte) in buf.iter().enumerate().take(SHORT) {
@@ -163,7 +163,7 @@ impl Progress {
             self.ranges.push((start as u32, at as u32));
             match buf[at..] {
                 [b' ', ..] if at > start => start = at + 1,
-                [b'\r', b'\n', ..] if at > start => return Some(Step::Command { consumed: at + 2 }),
+                [b'\r', b'\n', ..] if at > start => return Some(ParseStep::Command { consumed: at + 2 }),
                 _ => break,
             }
         }
@@ -232,17 +232,17 @@ fn protocol_error(what: &str) -> ReplyError {
     ReplyError::new(format!("ERR Protocol error: {what}"))
 }
 
-fn inline(buf: &[u8]) -> Result<Step, ReplyError> {
+fn inline(buf: &[u8]) -> Result<ParseStep, ReplyError> {
     let Some(end) = memchr::memchr(b'\n', &buf[..buf.len().min(LINE_MAX + 1)]) else {
         if buf.len() > LINE_MAX {
             return Err(protocol_error("too big inline request"));
         }
-        return Ok(Step::NeedMore);
+        return Ok(ParseStep::NeedMore);
     };
     let line = buf[..end].strip_suffix(b"\r").unwrap_or(&buf[..end]);
     let args = split_quoted(line).ok_or_else(|| protocol_error("unbalanced quotes in request"))?;
     let consumed = end + 1;
-    Ok(if args.is_empty() { Step::Nothing { consumed } } else { Step::Inline { consumed, args } })
+    Ok(if args.is_empty() { ParseStep::Nothing { consumed } } else { ParseStep::Inline { consumed, args } })
 }
 
 /// Splits a line of an inline command or of redis.conf into words.
@@ -353,18 +353,18 @@ mod tests {
     /// Parses `bytes` as if they arrived in several parts that end at `cuts`.
     fn parse(bytes: &[u8], cuts: &[usize], limits: &Limits) -> Result<Vec<Vec<Vec<u8>>>, ReplyError> {
         let mut commands = Vec::new();
-        let (mut progress, mut start) = (Progress::default(), 0);
+        let (mut progress, mut start) = (RequestParser::default(), 0);
         for &end in cuts.iter().chain([&bytes.len()]) {
             loop {
                 let buf = &bytes[start..end];
                 let consumed = match progress.advance(buf, limits)? {
-                    Step::NeedMore => break,
-                    Step::Nothing { consumed } => consumed,
-                    Step::Inline { consumed, args } => {
+                    ParseStep::NeedMore => break,
+                    ParseStep::Nothing { consumed } => consumed,
+                    ParseStep::Inline { consumed, args } => {
                         commands.push(args.as_argv().iter().map(<[u8]>::to_vec).collect());
                         consumed
                     }
-                    Step::Command { consumed } => {
+                    ParseStep::Command { consumed } => {
                         commands.push(Argv::new(buf, &progress.ranges).iter().map(<[u8]>::to_vec).collect());
                         consumed
                     }
@@ -405,21 +405,21 @@ mod tests {
 
     #[test]
     fn a_large_argument_is_an_empty_one_for_the_parser() {
-        let mut progress = Progress::default();
+        let mut progress = RequestParser::default();
         let mut buf = b"*3\r\n$3\r\nSET\r\n$1000\r\n".to_vec();
-        assert_eq!(progress.advance(&buf, &OPEN), Ok(Step::NeedMore));
+        assert_eq!(progress.advance(&buf, &OPEN), Ok(ParseStep::NeedMore));
         assert_eq!(progress.take_large(1001), None);
         assert_eq!(progress.take_large(1000), Some(1000));
         assert_eq!(progress.take_large(1000), None);
-        assert_eq!(progress.understood(), buf.len());
+        assert_eq!(progress.parsed_len(), buf.len());
         for more in [&b"\r"[..], b"\n$1", b"\r\n"] {
-            assert_eq!(progress.resume(&buf, &OPEN), Ok(Step::NeedMore));
+            assert_eq!(progress.resume(&buf, &OPEN), Ok(ParseStep::NeedMore));
             buf.extend_from_slice(more);
         }
-        assert_eq!(progress.resume(&buf, &OPEN), Ok(Step::NeedMore));
+        assert_eq!(progress.resume(&buf, &OPEN), Ok(ParseStep::NeedMore));
         buf.extend_from_slice(b"v\r\n*1\r\n");
         for _ in 0..2 {
-            assert_eq!(progress.resume(&buf, &OPEN), Ok(Step::Command { consumed: buf.len() - 4 }));
+            assert_eq!(progress.resume(&buf, &OPEN), Ok(ParseStep::Command { consumed: buf.len() - 4 }));
         }
         let args: Vec<&[u8]> = Argv::new(&buf, &progress.ranges).iter().collect();
         assert_eq!(args, [&b"SET"[..], b"", b"v"]);

@@ -5,7 +5,7 @@ use hdrhistogram::Histogram;
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
 use protocol::reply::write_command;
-use protocol::{Skipped, Skipper};
+use protocol::{SkippedReply, ReplySkipper};
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::Ipv4Addr;
@@ -31,7 +31,7 @@ struct Connection {
     socket: TcpStream,
     unsent: Vec<u8>,
     unread: Vec<u8>,
-    skipper: Skipper,
+    skipper: ReplySkipper,
     /// When each request without a reply was due.
     due_us: VecDeque<u64>,
 }
@@ -144,7 +144,7 @@ impl Connection {
         }
         let (mut input, mut replies) = (&self.unread[..], 0);
         while let Some(reply) = self.skipper.skip(&mut input).map_err(io::Error::other)? {
-            if let Skipped::Error(text) = reply {
+            if let SkippedReply::Error(text) = reply {
                 return Err(io::Error::other(String::from_utf8_lossy(text)));
             }
             replies += 1;

@@ -2,7 +2,7 @@
 
 use crate::id::{NodeId, NodeIp};
 use protocol::Slot;
-use protocol::link::Endpoints;
+use protocol::link::EndpointsDigest;
 use std::fmt;
 use std::sync::Arc;
 
@@ -60,7 +60,7 @@ pub enum Event<'a> {
     /// Runs periodic work, which Redis does every 100 ms. A longer interval only delays reactions.
     Tick,
     /// An outgoing connection is established.
-    LinkUp { link: LinkId, endpoints: Endpoints },
+    LinkUp { link: LinkId, endpoints: EndpointsDigest },
     /// A connection has broken or was reset, or an attempt to connect has failed.
     LinkDown { link: LinkId },
     /// The peer has closed a connection gracefully (FIN).
@@ -70,7 +70,7 @@ pub enum Event<'a> {
     /// The caller has closed a link for another reason.
     LinkAborted { link: LinkId },
     /// Another node has connected. The addresses come from the socket.
-    IncomingOpened { link: LinkId, peer_ip: NodeIp, local_ip: NodeIp, endpoints: Endpoints },
+    IncomingOpened { link: LinkId, peer_ip: NodeIp, local_ip: NodeIp, endpoints: EndpointsDigest },
     /// An answer to [`Action::Resolve`], one for each address.
     Resolved { ip: NodeIp, bus_port: u16 },
     /// A complete message has arrived, as returned by [`Deframer`](crate::wire::Deframer).

@@ -8,7 +8,7 @@ use super::{Action, Cx, LinkId, LogLevel, Machine, log};
 use crate::flags::NodeFlags;
 use crate::id::NodeIp;
 use crate::wire::{Header, Heartbeat, MessageType};
-use protocol::link::{Endpoints, LinkEnd, is_evidence};
+use protocol::link::{EndpointsDigest, CloseKind, indicates_peer_exit};
 use std::collections::HashMap;
 
 /// A connection to another node.
@@ -22,9 +22,9 @@ pub(crate) struct Link {
     pub peer_ip: NodeIp,
     pub local_ip: NodeIp,
     /// The socket addresses as this node sees them, once connected.
-    pub endpoints: Option<Endpoints>,
+    pub endpoints: Option<EndpointsDigest>,
     /// The socket addresses as the peer sees them, if it has reported them.
-    pub peer_endpoints: Option<Endpoints>,
+    pub peer_endpoints: Option<EndpointsDigest>,
     /// When the peer's first heartbeat arrived on this link, in monotonic time.
     pub answered_ms: Option<i64>,
     /// When the last message arrived.
@@ -49,7 +49,7 @@ pub(crate) struct Link {
 impl Link {
     /// Whether both sides see the same addresses, so that a graceful close is evidence of a process exit.
     pub(super) fn is_direct(&self) -> bool {
-        self.endpoints.is_some_and(|own| is_evidence(LinkEnd::Closed, own, self.peer_endpoints))
+        self.endpoints.is_some_and(|own| indicates_peer_exit(CloseKind::Closed, own, self.peer_endpoints))
     }
 
     pub(super) fn note_sent(&mut self, message_type: MessageType) {
@@ -134,7 +134,7 @@ impl Links {
         link: LinkId,
         peer_ip: NodeIp,
         local_ip: NodeIp,
-        endpoints: Endpoints,
+        endpoints: EndpointsDigest,
         now_ms: i64,
     ) {
         debug_assert!(link.is_incoming());
@@ -223,7 +223,7 @@ impl Machine {
 
     /// Sends the first message on a new link: MEET if the operator has called CLUSTER MEET for this node and it has not
     /// answered yet, otherwise PING.
-    pub(super) fn link_up(&mut self, cx: &mut Cx<'_>, link: LinkId, endpoints: Endpoints) {
+    pub(super) fn link_up(&mut self, cx: &mut Cx<'_>, link: LinkId, endpoints: EndpointsDigest) {
         let Some(entry) = self.links.get_mut(link) else { return };
         (entry.up, entry.endpoints) = (true, Some(endpoints));
         let Some(idx) = entry.node else { return self.send_heartbeat(cx, link, Heartbeat::Ping) };

@@ -7,7 +7,7 @@ use crate::flags::NodeFlags;
 use crate::wire::{
     BalasFields, Body, Extension, Header, Heartbeat, Message, MessageFlags, MessageType, ShortMessage,
 };
-use protocol::link::Endpoints;
+use protocol::link::EndpointsDigest;
 use protocol::slot_set::{SLOT_BITMAP_LEN, SlotBitmap};
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub(super) enum PongRecipients {
 impl Machine {
     /// Returns the header for a message from this node. A replica sends the slots and the configuration epoch of its
     /// master.
-    fn header(&self, message_flags: MessageFlags, endpoints: Option<Endpoints>) -> Header<'_> {
+    fn header(&self, message_flags: MessageFlags, endpoints: Option<EndpointsDigest>) -> Header<'_> {
         let me = self.me();
         let shard_master = me.master.filter(|_| me.is_replica()).map_or(me, |master| &self.nodes[master]);
         let (port, second_port) = self.ports_for_wire(self.config.tcp_port, self.config.tls_port);

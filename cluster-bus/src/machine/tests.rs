@@ -12,7 +12,7 @@ use crate::id::NodeIp;
 use crate::wire::{Body, Heartbeat, Message, MessageType, ShortMessage};
 use crate::{NodeFlags, NodesConf};
 use protocol::Slot;
-use protocol::link::Endpoints;
+use protocol::link::EndpointsDigest;
 
 /// Gets the sender, the receiver and a message, which it may change. Returns whether that arrives.
 type Filter = dyn Fn(usize, usize, &mut Message<'_>) -> bool;
@@ -94,7 +94,7 @@ impl Cluster {
                 self.links.push(((at, *link), (peer, theirs)));
                 let ip = NodeIp::new("127.0.0.1").unwrap();
                 let [endpoints, seen] =
-                    [1, 1 + u64::from(self.has_proxy)].map(|bits| Endpoints::from_bits(bits).unwrap());
+                    [1, 1 + u64::from(self.has_proxy)].map(|bits| EndpointsDigest::from_bits(bits).unwrap());
                 self.call(peer, |m, cx| {
                     m.step(
                         cx,
@@ -328,7 +328,7 @@ fn a_link_is_closed_when_the_one_that_replaced_it_is_gone() {
     });
     // Node 1 looks for another node at the address of node 0, and closes this link when it gets the answer.
     let (link, ip) = (LinkId::incoming(1000), NodeIp::new("127.0.0.1").unwrap());
-    let endpoints = Endpoints::from_bits(1).unwrap();
+    let endpoints = EndpointsDigest::from_bits(1).unwrap();
     cluster.call(0, |m, cx| {
         m.step(cx, Event::IncomingOpened { link, peer_ip: ip, local_ip: ip, endpoints });
         m.step(cx, Event::Packet { link, frame: &ping.unwrap() });

@@ -9,7 +9,7 @@ use super::stream::Delivery;
 use super::transfers::Job;
 use super::writes::{CHECK_INTERVAL_MS, Expectations, OperatorChanges};
 use crate::{Action, Config, Cx, Epoch, Event, LinkId, Machine, NodeId, NodeIp, NodesConf, Seed};
-use protocol::link::Endpoints;
+use protocol::link::EndpointsDigest;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::net::SocketAddr;
@@ -596,9 +596,9 @@ impl World {
         let address = |ip: NodeIp, port| SocketAddr::new(ip.as_str().parse().expect("hosts have IPs"), port);
         let (from, to) = (address(peer_ip, id as u16), address(local_ip, BUS_PORT));
         let proxies = [opener.host, target].into_iter().filter_map(|host| self.config.proxies[host]);
-        let seen = Endpoints::new(proxies.fold(from, |source, proxy| proxy.translate(source)), to);
+        let seen = EndpointsDigest::new(proxies.fold(from, |source, proxy| proxy.translate(source)), to);
         self.step(target, Event::IncomingOpened { link, peer_ip, local_ip, endpoints: seen });
-        self.step(opener.host, Event::LinkUp { link: opener.link, endpoints: Endpoints::new(from, to) });
+        self.step(opener.host, Event::LinkUp { link: opener.link, endpoints: EndpointsDigest::new(from, to) });
     }
 
     fn connect_failed(&mut self, id: u64) {

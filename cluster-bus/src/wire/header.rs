@@ -3,7 +3,7 @@
 use super::{Body, MessageType, WireError, field, u16_at, u32_at, u64_at};
 use crate::flags::NodeFlags;
 use crate::id::{Epoch, ID_LEN, NodeId, NodeIp};
-use protocol::link::Endpoints;
+use protocol::link::EndpointsDigest;
 use protocol::slot_set::SlotBitmap;
 
 /// The length of the header. Only [short messages](super::ShortMessage) are shorter.
@@ -79,7 +79,7 @@ pub struct BalasFields {
     /// `cluster-replica-priority`.
     pub priority: u32,
     /// In a heartbeat: the addresses of the link, as the sender sees them.
-    pub endpoints: Option<Endpoints>,
+    pub endpoints: Option<EndpointsDigest>,
     /// The sender has requested votes, and can still win with them.
     pub is_candidate: bool,
     /// The election is a fast failover: the process of the sender's master has exited.
@@ -115,7 +115,7 @@ impl BalasFields {
         let fields = BalasFields {
             run_id: u64_at(frame, RUN_ID)?,
             priority: u32_at(frame, PRIORITY)?,
-            endpoints: Endpoints::from_bits(u64_at(frame, ENDPOINTS)?),
+            endpoints: EndpointsDigest::from_bits(u64_at(frame, ENDPOINTS)?),
             is_candidate: election & Self::CANDIDATE != 0,
             is_early: election & Self::EARLY != 0,
             knows_idle_links: election & Self::KNOWS_IDLE_LINKS != 0,
@@ -275,7 +275,7 @@ impl<'a> Header<'a> {
             put(BALAS, &HAS_BALAS_FIELDS.to_be_bytes());
             put(PRIORITY, &fields.priority.to_be_bytes());
             put(RUN_ID, &fields.run_id.to_be_bytes());
-            put(ENDPOINTS, &fields.endpoints.map_or(0, Endpoints::bits).to_be_bytes());
+            put(ENDPOINTS, &fields.endpoints.map_or(0, EndpointsDigest::bits).to_be_bytes());
             put(ELECTION, &[fields.election_byte()]);
             put(STARTING, &[u8::from(fields.is_starting)]);
         }

@@ -6,7 +6,7 @@ use balas_cluster_bus::{
     Action, Config, Cx, Event, LinkId, Machine, MasterLink, NodeIp, DatasetOrigin, ReplicationStatus,
 };
 use balas_tests::server::{Kind, Server, free_port};
-use protocol::link::Endpoints;
+use protocol::link::EndpointsDigest;
 use std::collections::HashMap;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -124,7 +124,7 @@ impl SocketNode {
         let address = SocketAddr::new(ip.as_str().parse().unwrap(), bus_port);
         match TcpStream::connect_timeout(&address, Duration::from_millis(200)) {
             Ok(stream) => {
-                let endpoints = Endpoints::new(stream.local_addr().unwrap(), address);
+                let endpoints = EndpointsDigest::new(stream.local_addr().unwrap(), address);
                 self.add_connection(link, stream);
                 self.step(Event::LinkUp { link, endpoints });
             }
@@ -158,7 +158,7 @@ impl SocketNode {
                 link,
                 peer_ip: peer.ip().into(),
                 local_ip: local.ip().into(),
-                endpoints: Endpoints::new(peer, local),
+                endpoints: EndpointsDigest::new(peer, local),
             });
         }
         if now_ms() - self.last_tick_ms >= 100 {

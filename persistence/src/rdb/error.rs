@@ -1,6 +1,6 @@
 //! The errors of the RDB reader.
 
-use protocol::AbsentType;
+use protocol::UnsupportedType;
 use std::{fmt, io};
 
 /// An error while reading RDB data. Each `offset` is a position in the file.
@@ -68,7 +68,7 @@ impl fmt::Display for Unsupported {
             Unsupported::Type(name) => write!(f, "Balas does not support the type '{name}'"),
             Unsupported::LongBitmap => f.write_str("Balas does not support the type 'bitmap' beyond 512 MB"),
             Unsupported::Record(what) => write!(f, "Balas does not support {what}"),
-            Unsupported::Module(name) => match AbsentType::named(name) {
+            Unsupported::Module(name) => match UnsupportedType::named(name) {
                 Some(absent) => write!(f, "Balas does not support the type '{name}' ({})", absent.title),
                 None => write!(
                     f,
@@ -84,7 +84,7 @@ impl fmt::Display for Unsupported {
 impl Unsupported {
     /// Returns the unsupported Redis 8 or Valkey type that an unknown command belongs to, if any.
     pub fn of_command(name: &[u8]) -> Option<Unsupported> {
-        Some(match AbsentType::of_command(name)?.name {
+        Some(match UnsupportedType::of_command(name)?.name {
             "array" => Unsupported::Array,
             "vectorset" => Unsupported::VectorSet,
             name => Unsupported::Module(name.to_owned()),
@@ -94,7 +94,7 @@ impl Unsupported {
     /// Returns whether the data has a known Redis 8 or Valkey type.
     pub fn is_known_type(&self) -> bool {
         match self {
-            Unsupported::Module(name) => AbsentType::named(name).is_some(),
+            Unsupported::Module(name) => UnsupportedType::named(name).is_some(),
             _ => self.type_name().is_some(),
         }
     }

@@ -3,7 +3,7 @@
 //! Rules may name them, so that ACL files from those servers can be loaded. Such a rule has no effect, but it is
 //! preserved when the file is saved, so it survives a rollback to the other server.
 
-use protocol::AbsentType;
+use protocol::UnsupportedType;
 
 /// Command name prefixes (the part before the dot) of the modules that ship with Redis 8 and Valkey.
 const MODULES: &str = "json ft _ft search ts timeseries bf cf cms topk tdigest";
@@ -28,7 +28,7 @@ pub fn contains(name: &[u8]) -> bool {
         || is_in(COMMANDS, command)
         || name.to_ascii_lowercase().starts_with(PATH_HASHES);
     is_other && name.iter().all(|&byte| byte.is_ascii_alphabetic() || byte == b'|')
-        || (module.is_none() && AbsentType::of_command(name).is_some())
+        || (module.is_none() && UnsupportedType::of_command(name).is_some())
         || is_in(CATEGORIES, name)
         || is_of_module
 }

@@ -33,7 +33,7 @@ use crate::value::{Layout, Param};
 use keyspace::evict::Policy;
 use keyspace::types::bloom;
 use persistence::Dialect;
-use protocol::json_rules::Rules;
+use protocol::json_rules::JsonSemantics;
 use std::path::PathBuf;
 use transport::{CertificateName, ClientAuth};
 
@@ -67,8 +67,8 @@ table! {
         rdb_dialect: Option<Dialect>;
     /// The [semantics](types.md#replaying-json-writes-from-other-servers) of JSON writes from a Redis or Valkey master, and of those that
     /// another server has appended to the AOF. `auto` follows the server that logged them.
-    Param::choice("json-log-rules", <Option<Rules>>::NAMES, "auto").hidden().only_in_balas() =>
-        json_log_rules: Option<Rules>;
+    Param::choice("json-log-rules", <Option<JsonSemantics>>::NAMES, "auto").hidden().only_in_balas() =>
+        json_log_rules: Option<JsonSemantics>;
     /// `strict` rejects an RDB file or RESTORE payload with an unknown version. `relaxed` loads it if it contains only known
     /// types.
     Param::choice("rdb-version-check", VersionCheck::NAMES, "strict") => rdb_version_check: VersionCheck;

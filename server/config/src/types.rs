@@ -4,7 +4,7 @@ use crate::field::{Choice, Field, choice_enums, choices, numbers};
 use crate::value::Value;
 use keyspace::evict::Policy;
 use persistence::Dialect;
-use protocol::json_rules::Rules;
+use protocol::json_rules::JsonSemantics;
 
 /// A `save` point: take a snapshot after this many seconds if there were at least this many changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -170,10 +170,10 @@ choice_enums! {
 }
 
 // `json-log-rules`. `None` follows the server that has written the log.
-choices!(Option<Rules> {
+choices!(Option<JsonSemantics> {
     "auto" => None,
-    "redis" => Some(Rules::Redis),
-    "valkey" => Some(Rules::Valkey),
+    "redis" => Some(JsonSemantics::Redis),
+    "valkey" => Some(JsonSemantics::Valkey),
 });
 
 // `rdb-dialect`. `None` keeps the data directory's dialect.

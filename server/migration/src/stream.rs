@@ -1,7 +1,7 @@
 //! A buffer of commands that arrive in pieces, from a socket or from the write log.
 
 use os::work_memory::{Charge, QUEUED};
-use protocol::request::{Limits, Progress, Step};
+use protocol::request::{Limits, RequestParser, ParseStep};
 use protocol::{Argv, ReplyError};
 use std::io::{self, Read};
 
@@ -14,7 +14,7 @@ pub(crate) struct CommandBuffer {
     /// `bytes[start..end]` has been received but not consumed.
     start: usize,
     end: usize,
-    progress: Progress,
+    progress: RequestParser,
     /// `progress` still describes the previous command, and must be reset.
     is_taken: bool,
     charge: Charge,
@@ -26,7 +26,7 @@ impl Default for CommandBuffer {
             bytes: Vec::new(),
             start: 0,
             end: 0,
-            progress: Progress::default(),
+            progress: RequestParser::default(),
             is_taken: false,
             charge: QUEUED.charge(0),
         }
@@ -64,10 +64,10 @@ impl CommandBuffer {
             }
             let start = self.start;
             match self.progress.advance(&self.bytes[start..self.end], &LIMITS)? {
-                Step::NeedMore => return Ok(None),
-                Step::Nothing { consumed } => (self.start, self.is_taken) = (start + consumed, true),
-                Step::Inline { .. } => return Err(ReplyError::SYNTAX),
-                Step::Command { consumed } => {
+                ParseStep::NeedMore => return Ok(None),
+                ParseStep::Nothing { consumed } => (self.start, self.is_taken) = (start + consumed, true),
+                ParseStep::Inline { .. } => return Err(ReplyError::SYNTAX),
+                ParseStep::Command { consumed } => {
                     (self.start, self.is_taken) = (start + consumed, true);
                     let bytes = &self.bytes[start..self.start];
                     return Ok(Some((Argv::new(bytes, &self.progress.ranges), bytes)));

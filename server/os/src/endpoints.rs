@@ -1,6 +1,6 @@
 //! Disables fast failover on systems where a TCP reset can look like an orderly close.
 
-use protocol::link::Endpoints;
+use protocol::link::EndpointsDigest;
 use std::hash::{BuildHasher, RandomState};
 use std::net::SocketAddr;
 use std::sync::LazyLock;
@@ -10,10 +10,10 @@ use std::sync::LazyLock;
 /// If the system does not report resets reliably, returns a digest that deliberately differs from the peer's, as
 /// happens behind a proxy. Neither end then treats a close as [evidence](protocol::link) of an exit, even if the peer
 /// runs on Linux.
-pub fn link_endpoints(from: SocketAddr, to: SocketAddr) -> Endpoints {
+pub fn link_endpoints(from: SocketAddr, to: SocketAddr) -> EndpointsDigest {
     static OWN_HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
     if platform::server::REPORTS_RESETS {
-        return Endpoints::new(from, to);
+        return EndpointsDigest::new(from, to);
     }
-    Endpoints::from_bits(OWN_HASHER.hash_one((from, to)).max(1)).expect("not 0")
+    EndpointsDigest::from_bits(OWN_HASHER.hash_one((from, to)).max(1)).expect("not 0")
 }

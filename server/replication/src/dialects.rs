@@ -27,7 +27,7 @@ use os::{clock, log};
 use parking_lot::Mutex;
 use persistence::rdb::{Feature, IncompatibleKey};
 use persistence::{Dialect, Fork};
-use protocol::json_rules::{self, Rules};
+use protocol::json_rules::{self, JsonSemantics};
 use protocol::{Argv, Module, Modules};
 use session::ReplicaHandshake;
 use std::collections::{HashMap, HashSet};
@@ -204,7 +204,7 @@ fn applies(dialect: Dialect, entry: LogEntry<'_>) -> bool {
     // This replica may be Redis 7.4. If it is not, it loses nothing but the expiry.
     let is_harmless =
         dialect == Dialect::Redis72 && !entry.in_transaction && (is(b"HPEXPIREAT") || is(b"HPERSIST"));
-    let rules = if dialect.fork() == Some(Fork::Valkey) { Rules::Valkey } else { Rules::Redis };
+    let rules = if dialect.fork() == Some(Fork::Valkey) { JsonSemantics::Valkey } else { JsonSemantics::Redis };
     json_rules::is_safe_for(rules, entry.argv.name())
         && (if is_harmless { Dialect::Redis74 } else { dialect }).applies(entry.argv.iter())
 }

@@ -9,7 +9,7 @@ use crate::Replication;
 use os::log;
 use persistence::Fork;
 use persistence::json_writers::writer_of_redis;
-use protocol::json_rules::{self, Mark, Rules, Writer};
+use protocol::json_rules::{self, SemanticsMark, JsonSemantics, JsonWriteOrigin};
 use protocol::{ArgVec, Argv};
 use session::{Conn, ReplicaHandshake};
 use std::sync::Arc;
@@ -65,10 +65,10 @@ impl Replication {
     }
 
     /// Returns which server's JSON semantics to assume for the stream of a Redis or Valkey master or migration source.
-    pub fn stock_writer(&self, is_valkey: bool) -> Writer {
+    pub fn stock_writer(&self, is_valkey: bool) -> JsonWriteOrigin {
         match (self.settings().json_log_rules, is_valkey) {
-            (Some(Rules::Valkey), _) | (None, true) => Writer::Valkey,
-            (Some(Rules::Redis), _) => Writer::Redis,
+            (Some(JsonSemantics::Valkey), _) | (None, true) => JsonWriteOrigin::Valkey,
+            (Some(JsonSemantics::Redis), _) => JsonWriteOrigin::Redis,
             (None, false) => writer_of_redis(self.disk.saves().dialect().last_producer()),
         }
     }
@@ -85,7 +85,7 @@ impl Replication {
         bytes: &[u8],
     ) -> Option<(ArgVec, Vec<u8>)> {
         let marks = conn.session_mut().take_json_marks();
-        if marks.contains(&Some(Mark { rules: Rules::Valkey, is_portable: false })) {
+        if marks.contains(&Some(SemanticsMark { rules: JsonSemantics::Valkey, is_portable: false })) {
             self.stop_replicas_that_ignore_marks();
         }
         if !json_rules::is_write(argv.name()) {

@@ -12,7 +12,7 @@ use crate::{LinkState, Replication, SentinelMonitoring};
 use config::{Settings, strerror};
 use os::{clock, log, supervised};
 use peers::Peer;
-use protocol::json_rules::Writer;
+use protocol::json_rules::JsonWriteOrigin;
 use protocol::lineage::Lineage;
 use session::{Conn, Mail, Session};
 use socket2::SockRef;
@@ -147,7 +147,7 @@ impl LinkAttempt<'_> {
         replication.link_state.store(LinkState::Handshake);
         self.log_step("Non blocking connect for SYNC fired the event.");
         let (is_balas, is_valkey) = self.handshake(&mut wire)?;
-        let writer = || if is_balas { Writer::Balas } else { replication.stock_writer(is_valkey) };
+        let writer = || if is_balas { JsonWriteOrigin::Balas } else { replication.stock_writer(is_valkey) };
         let verdict = self.check_master(&mut wire, is_balas)?;
         let is_at_end_of_aof = !was_linked && replication.recorder.ends_at(replication.data.log().end());
         let master_offset = if is_at_end_of_aof { self.master_offset(&mut wire, &verdict)? } else { None };
@@ -331,7 +331,7 @@ impl LinkAttempt<'_> {
     }
 
     /// Gives the connection to IO thread 0, which applies the stream.
-    fn hand_over(&self, wire: Peer<'_>, mut leftover: Vec<u8>, writer: Writer) -> io::Result<()> {
+    fn hand_over(&self, wire: Peer<'_>, mut leftover: Vec<u8>, writer: JsonWriteOrigin) -> io::Result<()> {
         let replication = self.replication;
         let Master { host, port, .. } = &self.master;
         let (socket, unread) = wire.into_parts();

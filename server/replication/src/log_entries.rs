@@ -1,7 +1,7 @@
 //! Reads the [write log](WriteLog) as entries instead of bytes. An entry is one command.
 
 use command_table::{Flags, table};
-use protocol::request::{Limits, Progress, Step};
+use protocol::request::{Limits, RequestParser, ParseStep};
 use protocol::{Argv, Slot};
 use std::ops::Range;
 use write_log::WriteLog;
@@ -86,12 +86,12 @@ fn test_whole_entries(
     };
     let mut rest = stream;
     loop {
-        let mut progress = Progress::default();
+        let mut progress = RequestParser::default();
         let consumed = match progress.resume(rest, &limits).ok()? {
-            Step::Command { consumed } => passes(Argv::new(rest, &progress.ranges)).and(Some(consumed))?,
-            Step::Inline { consumed, args } => passes(args.as_argv()).and(Some(consumed))?,
-            Step::Nothing { consumed } => consumed,
-            Step::NeedMore => return Some(stream.len() - rest.len()),
+            ParseStep::Command { consumed } => passes(Argv::new(rest, &progress.ranges)).and(Some(consumed))?,
+            ParseStep::Inline { consumed, args } => passes(args.as_argv()).and(Some(consumed))?,
+            ParseStep::Nothing { consumed } => consumed,
+            ParseStep::NeedMore => return Some(stream.len() - rest.len()),
         };
         rest = &rest[consumed..];
     }

@@ -20,7 +20,7 @@ use crate::recorder::OBJECTION_MS;
 use crate::target::{SyncConsent, Master};
 use os::log;
 use peers::Peer;
-use protocol::lineage::{Lineage, Start, Term};
+use protocol::lineage::{Lineage, FileOrigin, Term};
 use std::io::{self, Read};
 use std::sync::atomic::Ordering;
 
@@ -51,7 +51,7 @@ impl MasterCheck {
     /// Returns the lineage of the master, which is empty if it is unknown.
     pub(crate) fn lineage(&self) -> &Lineage {
         static UNKNOWN: Lineage =
-            Lineage { terms: Vec::new(), has_keys: false, start: Start::Own, is_blank: false };
+            Lineage { terms: Vec::new(), has_keys: false, start: FileOrigin::Own, is_blank: false };
         match self {
             MasterCheck::Acceptable(lineage) => lineage,
             MasterCheck::Unknown => &UNKNOWN,
@@ -145,7 +145,7 @@ impl LinkAttempt<'_> {
             self.check_node_id(Some(id.as_str()).filter(|id| !id.starts_with('-')))?;
         }
         let own = self.replication.lineage();
-        if own.start == Start::Restored {
+        if own.start == FileOrigin::Restored {
             self.decide(&Lineage::default(), "")?;
         } else if own.has_keys && self.replication.keeps_record() && self.lock_target()?.has_history() {
             let info = self.inquire(wire, "INFO")?;
@@ -223,7 +223,7 @@ impl LinkAttempt<'_> {
         let own = replication.lineage();
         let can_take_over = replication.can_take_over();
         let mut target = self.lock_target()?;
-        let is_restored = own.start == Start::Restored;
+        let is_restored = own.start == FileOrigin::Restored;
         if target.consent != SyncConsent::Given {
             let has_claim = target.has_history() || target.loaded.are_foreign && master.is_blank;
             let may_refuse = is_restored || has_claim && can_take_over;
@@ -312,5 +312,5 @@ fn lineage_of_format_3(replid: String, loss: &str, left_at: Option<u64>) -> Line
         // The master is still in this term, or the two lineages cannot be compared.
         (_, None) => vec![Term::new(replid, u64::MAX)],
     };
-    Lineage { terms, has_keys: true, start: Start::Unknown, is_blank: false }
+    Lineage { terms, has_keys: true, start: FileOrigin::Unknown, is_blank: false }
 }

@@ -10,7 +10,7 @@ use crate::target::SyncConsent;
 use config::strerror;
 use disk::{BACKUP_MARK, FileRetention};
 use os::log;
-use protocol::lineage::{Lineage, Relation, Start};
+use protocol::lineage::{Lineage, Relation, FileOrigin};
 use std::io::{self, ErrorKind};
 use threads::ExclusiveProof;
 
@@ -18,7 +18,7 @@ use threads::ExclusiveProof;
 #[derive(Clone, Copy)]
 struct BeforeSync {
     loaded: LoadedFiles,
-    start: Start,
+    start: FileOrigin,
     master: MasterData,
     is_master_blank: bool,
     /// This node is in a cluster, or monitored by Sentinels.
@@ -52,7 +52,7 @@ impl BeforeSync {
         if is_continued && self.loaded.have_new_writes {
             // A master that has this node's own writes has also accepted the data that it had loaded.
             None
-        } else if matches!(self.start, Start::Replaced | Start::Restored) {
+        } else if matches!(self.start, FileOrigin::Replaced | FileOrigin::Restored) {
             Some(Reason::ReplacedFiles)
         } else if self.loaded.are_foreign && (self.is_member || self.is_master_blank) {
             Some(Reason::UnrecordedData)
@@ -201,7 +201,7 @@ mod tests {
                     are_foreign: has("foreign"),
                     have_new_writes: has("written"),
                 },
-                start: if has("replaced") { Start::Replaced } else { Start::Own },
+                start: if has("replaced") { FileOrigin::Replaced } else { FileOrigin::Own },
                 master,
                 is_master_blank: has("blank"),
                 is_member: has("member"),

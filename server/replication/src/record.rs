@@ -5,7 +5,7 @@
 //! through. Only cluster nodes and servers monitored by Sentinel keep a record. `docs/internals/formats.md` describes
 //! the format.
 
-use protocol::lineage::{Lineage, Start, Term};
+use protocol::lineage::{Lineage, FileOrigin, Term};
 use sentinel::{Address, RestartRules};
 use std::fmt;
 use store::StartupFiles;
@@ -109,18 +109,18 @@ impl RestartRecord {
         }
         let is_recorded = !self.lineage.terms.is_empty();
         lineage.start = match () {
-            () if !has_keys => Start::Own,
-            () if !is_recorded => Start::Unknown,
-            () if self.was_replaced(is_aof, point.as_ref()) => Start::Replaced,
+            () if !has_keys => FileOrigin::Own,
+            () if !is_recorded => FileOrigin::Unknown,
+            () if self.was_replaced(is_aof, point.as_ref()) => FileOrigin::Replaced,
             // An operator may have restored a copy of the last save, which looks like this node's own file.
-            () if self.end == ShutdownKind::Unsaved && lineage.start == Start::Own => Start::Unknown,
+            () if self.end == ShutdownKind::Unsaved && lineage.start == FileOrigin::Own => FileOrigin::Unknown,
             () => lineage.start,
         };
         let is_provisional = match lineage.start {
-            Start::Replaced | Start::Restored => false,
+            FileOrigin::Replaced | FileOrigin::Restored => false,
             // An AOF without a valid seal has no offset to compare, so the new term is provisional only if the last one was.
-            Start::Own if is_aof && has_keys && point.is_none() => self.lineage.is_provisional(),
-            Start::Own | Start::Unknown => true,
+            FileOrigin::Own if is_aof && has_keys && point.is_none() => self.lineage.is_provisional(),
+            FileOrigin::Own | FileOrigin::Unknown => true,
         };
         let is_saved = self.end == ShutdownKind::Saved && point == self.files_at;
         let is_complete = is_saved || has_keys && !is_recorded || is_aof && (has_keys || point.is_some());

@@ -10,7 +10,7 @@ use crate::record_file::RecordFile;
 use config::{Config, Settings};
 use os::{clock, log, random};
 use parking_lot::Mutex;
-use protocol::lineage::{Lineage, Start, Term};
+use protocol::lineage::{Lineage, FileOrigin, Term};
 use sentinel::{Address, PLANNED_START_MS, RestartRules};
 use session::HoldOwner;
 use std::ops::Range;
@@ -219,16 +219,16 @@ impl Replication {
         let settings = self.settings();
         let has_data = self.has_data();
         let mut restart = last.restart(files, has_data);
-        let is_replaced = restart.lineage.start == Start::Replaced;
-        let is_own = restart.lineage.start == Start::Own && !last.was_aof_changed(files);
+        let is_replaced = restart.lineage.start == FileOrigin::Replaced;
+        let is_own = restart.lineage.start == FileOrigin::Own && !last.was_aof_changed(files);
         let is_intact = last.is_intact && restart.is_complete && is_own;
         self.begin_role(proof, self.is_replica());
         if is_marked {
-            (restart.lineage.start, restart.is_provisional) = (Start::Restored, false);
-        } else if self.is_replica() && restart.lineage.start != Start::Restored {
-            restart.lineage.start = Start::Own;
+            (restart.lineage.start, restart.is_provisional) = (FileOrigin::Restored, false);
+        } else if self.is_replica() && restart.lineage.start != FileOrigin::Restored {
+            restart.lineage.start = FileOrigin::Own;
         }
-        let is_restored = restart.lineage.start == Start::Restored && !self.is_replica();
+        let is_restored = restart.lineage.start == FileOrigin::Restored && !self.is_replica();
         self.recorder.has_intact_files.store(is_intact || is_restored, Ordering::Relaxed);
         // If the node crashed before recording its promotion, the AOF may contain writes from an unrecorded term.
         let was_replica = last.source.is_some() && last.promoted_at == 0;

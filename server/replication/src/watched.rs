@@ -5,7 +5,7 @@ use acl::Acl;
 use config::{Config, Settings};
 use os::{clock, log};
 use parking_lot::Mutex;
-use protocol::link::LinkEnd;
+use protocol::link::CloseKind;
 use protocol::restart_wait::RestartWait;
 use sentinel::{Address, Hello, Notice, RestartRules, StartRole, SentinelWatch, WatchState};
 use session::{ClientMode, Conn, HoldOwner, Session, SessionFlags};
@@ -153,7 +153,7 @@ impl SentinelMonitoring<'_> {
     pub(crate) fn link_ended(&self, conn: &Conn) {
         // Fails only for a socket that is closed.
         let _ = conn.socket().reset_on_close();
-        let end = if self.replication.is_replica() { LinkEnd::Broken } else { conn.end() };
+        let end = if self.replication.is_replica() { CloseKind::Broken } else { conn.end() };
         if let Some(link) = conn.session().endpoints() {
             self.change(|watch| watch.link_ended(clock::steady_ms(), link, end));
         }

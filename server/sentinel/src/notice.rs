@@ -7,7 +7,7 @@
 //! Both messages are lists of `name=value` pairs. Unknown names are ignored, for forward compatibility.
 
 use crate::settings::SentinelId;
-use protocol::link::Endpoints;
+use protocol::link::EndpointsDigest;
 use std::fmt;
 use std::str::FromStr;
 
@@ -44,7 +44,7 @@ pub struct Notice {
     /// A server that may have the newest data is still loading, so the other servers restart their timeouts.
     pub awaits_loading: bool,
     /// The endpoints of the Sentinel's Pub/Sub connection to the master, as the Sentinel sees them.
-    pub link: Option<Endpoints>,
+    pub link: Option<EndpointsDigest>,
 }
 
 impl Notice {
@@ -132,7 +132,7 @@ pub struct WatchState {
     pub stream_ended_ms: Option<i64>,
     /// In the reply to a notice: the server's view of the Sentinel's Pub/Sub connection, if closing that connection may
     /// trigger a fast failover.
-    pub link: Option<Endpoints>,
+    pub link: Option<EndpointsDigest>,
 }
 
 impl WatchState {
@@ -159,7 +159,7 @@ impl WatchState {
     }
 
     /// Returns the state to report to one Sentinel. `link` is its direct connection to this server, if it has one.
-    pub fn for_sentinel(self, link: Option<Endpoints>) -> WatchState {
+    pub fn for_sentinel(self, link: Option<EndpointsDigest>) -> WatchState {
         let link = link.filter(|_| self.allows_early_failover);
         WatchState { allows_early_failover: link.is_some(), link, ..self }
     }
@@ -186,7 +186,7 @@ impl fmt::Display for WatchState {
     }
 }
 
-fn write_link(f: &mut fmt::Formatter<'_>, link: Option<Endpoints>) -> fmt::Result {
+fn write_link(f: &mut fmt::Formatter<'_>, link: Option<EndpointsDigest>) -> fmt::Result {
     link.map_or(Ok(()), |link| write!(f, ",link={}", link.bits()))
 }
 
@@ -217,8 +217,8 @@ impl<'a> Fields<'a> {
         self.number::<i64>(name).unwrap_or_default().clamp(0, i32::MAX.into())
     }
 
-    fn link(self) -> Option<Endpoints> {
-        Endpoints::from_bits(self.number("link")?)
+    fn link(self) -> Option<EndpointsDigest> {
+        EndpointsDigest::from_bits(self.number("link")?)
     }
 
     fn one_of<T: Copy>(self, name: &str, names: &[(T, &str)]) -> Option<T> {

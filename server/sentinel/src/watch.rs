@@ -17,7 +17,7 @@
 use crate::address::Address;
 use crate::notice::{Fields, Notice, RoleState, RoleVerdict, WatchState};
 use crate::settings::SentinelId;
-use protocol::link::{Endpoints, LinkEnd, grace_period_ms, is_evidence};
+use protocol::link::{EndpointsDigest, CloseKind, grace_period_ms, indicates_peer_exit};
 use protocol::restart_wait::RestartWait;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -186,7 +186,7 @@ pub struct SentinelWatch {
     notices: BTreeMap<SentinelId, ReceivedNotice>,
     /// The Sentinels that have named this server as the master since its role was set.
     named_by: BTreeSet<SentinelId>,
-    /// The open connections of Sentinels, as [`Endpoints::bits`].
+    /// The open connections of Sentinels, as [`EndpointsDigest::bits`].
     links: BTreeSet<u64>,
     /// The servers that have announced themselves but are not replicating from this one, with the time of their last
     /// announcement.
@@ -262,7 +262,7 @@ impl SentinelWatch {
     }
 
     /// Records a Sentinel's new connection. `link` is this server's view of its endpoints.
-    pub fn link_opened(&mut self, link: Endpoints) {
+    pub fn link_opened(&mut self, link: EndpointsDigest) {
         self.links.insert(link.bits());
     }
 
@@ -296,9 +296,9 @@ impl SentinelWatch {
 
     /// Handles a closed Sentinel connection. Sentinels always reset their Pub/Sub connections, even when killed, so a
     /// graceful close must come from a proxy.
-    pub fn link_ended(&mut self, now_ms: i64, link: Endpoints, end: LinkEnd) {
+    pub fn link_ended(&mut self, now_ms: i64, link: EndpointsDigest, end: CloseKind) {
         self.links.remove(&link.bits());
-        for heard in self.notices.values_mut().filter(|heard| is_evidence(end, link, heard.notice.link)) {
+        for heard in self.notices.values_mut().filter(|heard| indicates_peer_exit(end, link, heard.notice.link)) {
             heard.has_evidence = true;
             self.has_new_evidence = true;
         }
@@ -345,7 +345,7 @@ impl SentinelWatch {
 
     /// Processes a Sentinel's notice. Returns the notice's link if this server has a connection with the same
     /// endpoints.
-    pub fn notice(&mut self, now_ms: i64, notice: Notice) -> Option<Endpoints> {
+    pub fn notice(&mut self, now_ms: i64, notice: Notice) -> Option<EndpointsDigest> {
         self.notices.retain(|_, heard| now_ms - heard.at_ms <= NOTICE_MS);
         let last = self.notices.get(&notice.sentinel);
         let is_full = self.notices.len() >= NOTICES_MAX && last.is_none();

@@ -14,8 +14,8 @@ use crate::master_link::MasterLink;
 use crate::uncommitted::UncommittedOutput;
 use crate::{AddressPermit, Feed, Output, Session, SessionFlags};
 use os::Socket;
-use protocol::link::LinkEnd;
-use protocol::request::Progress;
+use protocol::link::CloseKind;
+use protocol::request::RequestParser;
 use std::io;
 use std::sync::Arc;
 
@@ -39,7 +39,7 @@ pub struct Conn {
     /// A pipeline was interrupted for other work. Its commands in `input` must run before more is read.
     is_interrupted: bool,
     /// The state of parsing the command at the beginning of `input`.
-    pub(crate) progress: Option<Box<Progress>>,
+    pub(crate) progress: Option<Box<RequestParser>>,
     /// The large arguments of that command, which are not in `input`.
     pub(crate) large: Option<Box<LargeInput>>,
     /// The output buffer: replies that wait for the socket, the AOF or replicas.
@@ -58,8 +58,8 @@ pub struct Conn {
     _address_count: Option<AddressPermit>,
     /// The client has closed the connection, or its side of it. What it sent before may still have to be read.
     peer_closed: bool,
-    /// [`LinkEnd::Closed`] once a read or write has shown that the peer closed the connection gracefully.
-    end: LinkEnd,
+    /// [`CloseKind::Closed`] once a read or write has shown that the peer closed the connection gracefully.
+    end: CloseKind,
     /// The connection is marked for closing: no more commands run, and nothing more is sent.
     is_closing: bool,
     /// Another thread has served the connection before.
@@ -81,7 +81,7 @@ impl Conn {
     reader!(token: usize);
     reader!(counted_bytes: u64);
     reader!(peer_closed: bool);
-    reader!(end: LinkEnd);
+    reader!(end: CloseKind);
     reader!(is_closing: bool);
 
     pub(crate) fn new(socket: Socket, session: Session) -> Conn {
@@ -102,7 +102,7 @@ impl Conn {
             counted_bytes: 0,
             _address_count: None,
             peer_closed: false,
-            end: LinkEnd::Broken,
+            end: CloseKind::Broken,
             is_closing: false,
             has_moved: false,
             old_work: 0,
@@ -170,7 +170,7 @@ impl Conn {
     }
 
     /// Records that the peer has closed its side. `end` says how, if known.
-    pub fn note_peer_closed(&mut self, end: Option<LinkEnd>) {
+    pub fn note_peer_closed(&mut self, end: Option<CloseKind>) {
         (self.peer_closed, self.end) = (true, end.unwrap_or(self.end));
     }
 
@@ -196,7 +196,7 @@ impl Conn {
     /// Records why a write failed. EPIPE means that the peer closed gracefully; a bare reset causes ECONNRESET.
     pub fn note_write_error(&mut self, error: &io::Error) {
         if error.kind() == io::ErrorKind::BrokenPipe {
-            self.end = LinkEnd::Closed;
+            self.end = CloseKind::Closed;
         }
     }
 

@@ -253,7 +253,7 @@ mod tests {
     use os::Socket;
     use protocol::Argv;
     use protocol::reply::write_command;
-    use protocol::request::{Limits, Step};
+    use protocol::request::{Limits, ParseStep};
     use std::io::{Read, Write};
     use std::mem;
 
@@ -273,11 +273,11 @@ mod tests {
         let input = mem::take(&mut conn.input);
         let mut progress = conn.progress.take().unwrap_or_default();
         let mut at = 0;
-        while let Step::Command { consumed } = progress.resume(&input[at..], &LIMITS).unwrap() {
+        while let ParseStep::Command { consumed } = progress.resume(&input[at..], &LIMITS).unwrap() {
             let bytes = &input[at..at + consumed];
             let large = conn.large.take().map(|large| large.whole).unwrap_or_default();
             large.mark(&mut progress.ranges);
-            assert_eq!(progress.resume(&input[at..], &LIMITS), Ok(Step::Command { consumed }));
+            assert_eq!(progress.resume(&input[at..], &LIMITS), Ok(ParseStep::Command { consumed }));
             large.mark(&mut progress.ranges);
             let argv = Argv::new(bytes, &progress.ranges).with_large(&large);
             let mut whole = Vec::new();

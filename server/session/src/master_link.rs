@@ -1,7 +1,7 @@
 //! The part of the master's stream that has run, but is not in the write log yet.
 
 use crate::LargeArguments;
-use protocol::json_rules::{self, Mark};
+use protocol::json_rules::{self, SemanticsMark};
 use write_log::{Audience, Part, WriteLog};
 
 /// The buffer of a transaction shrinks to this size after use.
@@ -56,7 +56,7 @@ impl MasterLink {
     }
 
     /// Applies `marks` to the command names of the buffered JSON writes. See `protocol::json_rules`.
-    pub fn mark_held(&mut self, marks: &[Option<Mark>]) {
+    pub fn mark_held(&mut self, marks: &[Option<SemanticsMark>]) {
         for (&start, mark) in self.json_writes.iter().zip(marks) {
             if let Some((mark, name)) = mark.zip(json_rules::name_offset(&self.held[start..])) {
                 mark.put(&mut self.held[start + name..]);

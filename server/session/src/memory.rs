@@ -42,7 +42,7 @@ pub(crate) struct Footprint {
 
 impl Footprint {
     pub(crate) fn of(conn: &Conn) -> Footprint {
-        let read = conn.progress.as_ref().map_or(0, |progress| progress.understood());
+        let read = conn.progress.as_ref().map_or(0, |progress| progress.parsed_len());
         let argv = conn.progress.as_ref().map_or(0, |progress| progress.argument_bytes());
         let (input, output) = (&conn.input, &conn.output);
         let (large_argv, (arriving, arriving_room)) = match &conn.large {

@@ -13,7 +13,7 @@ use crate::{
 use acl::{Acl, UserConnectionGuard, User};
 use command_table::{Command, DbSlot};
 use os::Socket;
-use protocol::json_rules::{Mark, Writer};
+use protocol::json_rules::{SemanticsMark, JsonWriteOrigin};
 use protocol::{ArgVec, Resp};
 use std::os::fd::{AsFd, AsRawFd};
 use std::sync::atomic::AtomicBool;
@@ -133,10 +133,10 @@ pub struct Session {
     pub(crate) last_command: Option<&'static Command>,
     pub(crate) totals: Totals,
     /// The kind of server that logged the JSON writes that this session replays.
-    json_writer: Writer,
+    json_writer: JsonWriteOrigin,
     pub json_evidence: JsonEvidence,
     /// The case marks to apply to the master's JSON writes when they are logged, one per pending write.
-    json_marks: Vec<Option<Mark>>,
+    json_marks: Vec<Option<SemanticsMark>>,
     pub(crate) multi: Option<Box<Multi>>,
     /// Watched keys, with their databases.
     pub(crate) watched: Vec<(usize, Box<[u8]>)>,
@@ -461,16 +461,16 @@ impl Session {
     }
 
     #[inline]
-    pub fn json_writer(&self) -> Writer {
+    pub fn json_writer(&self) -> JsonWriteOrigin {
         self.json_writer
     }
 
-    pub fn set_json_writer(&mut self, writer: Writer) {
+    pub fn set_json_writer(&mut self, writer: JsonWriteOrigin) {
         self.json_writer = writer;
     }
 
     /// Records the case mark for a JSON write from the master. `None` leaves the command name unchanged.
-    pub fn note_json_mark(&mut self, mark: Option<Mark>) {
+    pub fn note_json_mark(&mut self, mark: Option<SemanticsMark>) {
         self.json_marks.push(mark);
     }
 
@@ -483,7 +483,7 @@ impl Session {
         !self.json_marks.is_empty()
     }
 
-    pub fn take_json_marks(&mut self) -> Vec<Option<Mark>> {
+    pub fn take_json_marks(&mut self) -> Vec<Option<SemanticsMark>> {
         std::mem::take(&mut self.json_marks)
     }
 

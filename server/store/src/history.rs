@@ -3,7 +3,7 @@
 use crate::Dataset;
 use os::{log, random};
 use parking_lot::{Mutex, MutexGuard};
-use protocol::lineage::{Lineage, Start, Term};
+use protocol::lineage::{Lineage, FileOrigin, Term};
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use threads::ExclusiveProof;
@@ -107,33 +107,33 @@ impl History {
 
     /// Whether the way that this node started no longer affects which copy of the dataset counts as the newest.
     pub fn is_settled(&self) -> bool {
-        !self.is_provisional() && self.past.lock().start == Start::Own
+        !self.is_provisional() && self.past.lock().start == FileOrigin::Own
     }
 
     pub fn is_restored(&self) -> bool {
-        self.past.lock().start == Start::Restored
+        self.past.lock().start == FileOrigin::Restored
     }
 
     pub fn settle(&self) {
         let mut past = self.past.lock();
         past.settle();
-        past.start = Start::Own;
+        past.start = FileOrigin::Own;
         self.is_provisional.store(false, Relaxed);
     }
 
     /// Makes all terms count, and marks the dataset as an operator's choice until it [settles](History::settle).
     pub fn mark_restored(&self) {
         self.settle();
-        self.past.lock().start = Start::Restored;
+        self.past.lock().start = FileOrigin::Restored;
     }
 
     /// Turns a restored dataset into one that outranks no other, but whose files are still preserved. Returns whether it was
     /// restored.
     pub fn unmark_restored(&self) -> bool {
         let mut past = self.past.lock();
-        let was_restored = past.start == Start::Restored;
+        let was_restored = past.start == FileOrigin::Restored;
         if was_restored {
-            past.start = Start::Replaced;
+            past.start = FileOrigin::Replaced;
         }
         was_restored
     }

@@ -1,7 +1,7 @@
 //! Commands and replies: the result must not depend on how the bytes arrive.
 
-use protocol::request::{self, Progress, Step};
-use protocol::{Decoder, Limits, Skipper};
+use protocol::request::{self, RequestParser, ParseStep};
+use protocol::{Decoder, Limits, ReplySkipper};
 
 pub fn check(input: &[u8]) {
     let piece = 1 + input.len() % 7;
@@ -16,23 +16,23 @@ pub fn check(input: &[u8]) {
 
 /// Returns the commands of bytes that arrive in pieces, and whether an error follows them.
 fn commands(input: &[u8], piece: usize, limits: &request::Limits) -> (Vec<Vec<Vec<u8>>>, bool) {
-    let (mut commands, mut progress) = (Vec::new(), Progress::default());
+    let (mut commands, mut progress) = (Vec::new(), RequestParser::default());
     let (mut start, mut arrived) = (0, 0);
     loop {
         let buffer = &input[start..arrived];
         start += match progress.advance(buffer, limits) {
             Err(_) => return (commands, true),
-            Ok(Step::NeedMore) if arrived == input.len() => return (commands, false),
-            Ok(Step::NeedMore) => {
+            Ok(ParseStep::NeedMore) if arrived == input.len() => return (commands, false),
+            Ok(ParseStep::NeedMore) => {
                 arrived = input.len().min(arrived + piece);
                 continue;
             }
-            Ok(Step::Nothing { consumed }) => consumed,
-            Ok(Step::Inline { consumed, args }) => {
+            Ok(ParseStep::Nothing { consumed }) => consumed,
+            Ok(ParseStep::Inline { consumed, args }) => {
                 commands.push(args.as_argv().iter().map(<[u8]>::to_vec).collect());
                 consumed
             }
-            Ok(Step::Command { consumed }) => {
+            Ok(ParseStep::Command { consumed }) => {
                 let argument = |&(from, to): &(u32, u32)| buffer[from as usize..to as usize].to_vec();
                 commands.push(progress.ranges.iter().map(argument).collect());
                 consumed
@@ -60,6 +60,6 @@ fn replies(input: &[u8], piece: usize) -> (Vec<String>, bool) {
 }
 
 fn skipped_replies(mut input: &[u8]) -> usize {
-    let mut skipper = Skipper::default();
+    let mut skipper = ReplySkipper::default();
     std::iter::from_fn(|| skipper.skip(&mut input).ok().flatten().map(drop)).count()
 }

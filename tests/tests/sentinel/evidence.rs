@@ -5,7 +5,7 @@ use balas_tests::resp::Client;
 use balas_tests::sentinel::{Group, MASTER, launch};
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
-use protocol::link::Endpoints;
+use protocol::link::EndpointsDigest;
 use std::io::{ErrorKind, Read};
 use std::net::TcpListener;
 
@@ -20,7 +20,7 @@ fn confirm(server: &Server) -> Client {
     subscription.call(&["SUBSCRIBE", "__sentinel__:hello"]);
     let socket = subscription.socket();
     let (from, to) = (socket.local_addr().expect("an address"), socket.peer_addr().expect("an address"));
-    let link = format!("link={}", Endpoints::new(from, to).bits());
+    let link = format!("link={}", EndpointsDigest::new(from, to).bits());
     let notice = format!(
         "balas-notice sentinel=5e1f,verdict=master,sentinels=1,votes=1,hold=1,guard=1,replicas=1,down_after_ms=3600000,{link}"
     );

@@ -1,6 +1,6 @@
 //! Counts a connection's replies, ignoring their contents except for errors.
 
-use protocol::{InvalidReply, Skipped, Skipper};
+use protocol::{InvalidReply, SkippedReply, ReplySkipper};
 
 /// The errors with which a cluster refuses a request that can succeed later, or at another node.
 const RETRIED_ERRORS: [&[u8]; 4] = [b"MOVED ", b"ASK ", b"TRYAGAIN ", b"CLUSTERDOWN "];
@@ -21,7 +21,7 @@ pub(crate) struct Refusal {
 
 #[derive(Default)]
 pub(crate) struct Replies {
-    skipper: Skipper,
+    skipper: ReplySkipper,
     /// The beginning of a line or a string whose end has not arrived.
     partial: Vec<u8>,
     awaited: u64,
@@ -62,9 +62,9 @@ impl Replies {
         let mut rest = bytes;
         while let Some(reply) = self.skipper.skip(&mut rest).map_err(Failure::Protocol)? {
             match reply {
-                Skipped::Push => continue,
-                Skipped::Other => {}
-                Skipped::Error(text) => self.refuse(text)?,
+                SkippedReply::Push => continue,
+                SkippedReply::Other => {}
+                SkippedReply::Error(text) => self.refuse(text)?,
             }
             // Some commands, such as MONITOR, have more than one reply.
             self.awaited = self.awaited.saturating_sub(1);

@@ -2,7 +2,7 @@
 
 use super::prelude::*;
 use keyspace::types::number::{append_double, parse_double_bound};
-use protocol::request::{Limits, Progress, Step};
+use protocol::request::{Limits, RequestParser, ParseStep};
 use protocol::{ArgVec, Argv};
 
 /// Whether `text` is a number or range bound that only servers using `strtod` accept: it is hexadecimal or empty, or
@@ -58,8 +58,8 @@ pub(crate) fn log_contents(cx: &mut Cx<'_>, key: &[u8]) {
     }
     cx.keys.rewrite(&[b"DEL", key]);
     let mut rest = &commands[..];
-    let mut progress = Progress::default();
-    while let Ok(Step::Command { consumed }) = progress.advance(rest, &LIMITS) {
+    let mut progress = RequestParser::default();
+    while let Ok(ParseStep::Command { consumed }) = progress.advance(rest, &LIMITS) {
         cx.keys.rewrite_with(&[], Argv::new(rest, &progress.ranges));
         rest = &rest[consumed..];
         progress.reset();

@@ -12,7 +12,7 @@ use persistence::aof::PlannedFile;
 use persistence::json_writers::{Attempt, BaseOrigin, Boundaries, Hints, AofPosition, name_of, note};
 use persistence::rdb::{Dialect, Reader, has_magic};
 use persistence::storage::Storage;
-use protocol::json_rules::{self, Mark, Rules, Writer};
+use protocol::json_rules::{self, SemanticsMark, JsonSemantics, JsonWriteOrigin};
 use protocol::{Argv, ErrorKind};
 use session::{CommandFailure, Session};
 use std::io::{self, Read};
@@ -25,7 +25,7 @@ pub(super) struct JsonReplay {
     /// The first file is an AOF base in command format rather than RDB format.
     has_command_base: bool,
     /// The `json-log-rules` setting, if any.
-    given: Option<Rules>,
+    given: Option<JsonSemantics>,
     boundaries: Boundaries,
     /// Whether `boundaries` is complete, rather than limited to the part replayed so far. The rest of the AOF is
     /// scanned at the first JSON write.
@@ -93,7 +93,7 @@ impl JsonReplay {
         (path, offset): (&str, u64),
     ) -> io::Result<()> {
         // The logged name can be one from `rename-command`.
-        if !command.is_some_and(is_json_write) || Mark::of(argv.name()).is_some() {
+        if !command.is_some_and(is_json_write) || SemanticsMark::of(argv.name()).is_some() {
             return Ok(());
         }
         let place = self.place(path, offset);
@@ -104,7 +104,7 @@ impl JsonReplay {
             }
         }
         let writer = match self.boundaries.rules_at(place) {
-            Some(rules) => Writer::with(rules),
+            Some(rules) => JsonWriteOrigin::with(rules),
             None => self.enter_tail().writer(),
         };
         session.set_json_writer(writer);
@@ -114,7 +114,7 @@ impl JsonReplay {
     fn enter_tail(&mut self) -> Attempt {
         if self.attempts.is_empty() {
             self.attempts = match self.given {
-                Some(rules) => vec![Attempt::Certain(Writer::with(rules))],
+                Some(rules) => vec![Attempt::Certain(JsonWriteOrigin::with(rules))],
                 None => self.boundaries.attempts(self.base),
             };
         }
@@ -159,7 +159,7 @@ impl JsonReplay {
             return Ok(());
         }
         // Valkey does log writes with an undefined result, which Balas refuses to replay.
-        self.progress.is_ruled_out = evidence.contradicts_writer || attempt.rules() == Rules::Redis;
+        self.progress.is_ruled_out = evidence.contradicts_writer || attempt.rules() == JsonSemantics::Redis;
         let (command, error) = match failure {
             Some(failure) => {
                 (failure.command_name(argv), log::error_reply(failure.error.as_bytes()).to_string())
@@ -194,7 +194,7 @@ impl JsonReplay {
     /// Returns the annotation to append to the AOF, so that future startups replay its tail with the same rules.
     pub(super) fn note(&self) -> Option<String> {
         let attempt = self.attempts.first()?;
-        (attempt.writer() != Writer::Balas || self.given.is_some()).then(|| note(attempt.rules()))
+        (attempt.writer() != JsonWriteOrigin::Balas || self.given.is_some()).then(|| note(attempt.rules()))
     }
 }
 

@@ -11,7 +11,7 @@ use os::{clock, log};
 use persistence::aof::{AofError, AofNames, AofReader, AofWriter, LoadPlan, PlannedFile, Record, plan};
 use persistence::rdb::{Reader, Unsupported, has_magic};
 use persistence::storage::{Disk, Storage};
-use protocol::request::{Limits, Progress, Step};
+use protocol::request::{Limits, RequestParser, ParseStep};
 use protocol::{ArgVec, Argv, ErrorKind, Slot};
 use session::{ExclusiveAccess, CommandFailure, Session};
 use stats::ThreadStats;
@@ -469,7 +469,7 @@ pub(crate) fn read_again(server: &Arc<Server>, exclusive: &mut dyn ExclusiveAcce
 struct Prefetcher {
     /// The offset of the first command that has not been prefetched.
     end: u64,
-    progress: Progress,
+    progress: RequestParser,
     keys: Vec<(Slot, u64)>,
 }
 
@@ -485,7 +485,7 @@ impl Prefetcher {
         self.keys.clear();
         for _ in 0..COMMANDS {
             self.progress.reset();
-            let Ok(Step::Command { consumed }) = self.progress.advance(rest, &LIMITS) else { break };
+            let Ok(ParseStep::Command { consumed }) = self.progress.advance(rest, &LIMITS) else { break };
             let key = Argv::new(rest, &self.progress.ranges).iter().nth(1);
             self.keys.extend(key.map(|key| (Slot::of(key), keyspace::hash::hash(key))));
             rest = &rest[consumed..];

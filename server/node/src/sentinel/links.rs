@@ -17,7 +17,7 @@ use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token, Waker};
 use os::{Socket, clock, log, random, write_some};
 use peers::Source;
-use protocol::link::LinkEnd;
+use protocol::link::CloseKind;
 use protocol::reply::write_command;
 use sentinel::{Action, Address, Cx, Event, LinkId, Machine, Purpose, Reply};
 use std::collections::HashMap;
@@ -383,8 +383,8 @@ impl Link {
         log::debug(&format!("The link to {} has ended: {error}", self.address));
         match error.kind() {
             ErrorKind::ConnectionRefused => Event::ConnectRefused { link: self.id },
-            ErrorKind::UnexpectedEof => Event::LinkDown { link: self.id, end: LinkEnd::Closed },
-            _ => Event::LinkDown { link: self.id, end: LinkEnd::Broken },
+            ErrorKind::UnexpectedEof => Event::LinkDown { link: self.id, end: CloseKind::Closed },
+            _ => Event::LinkDown { link: self.id, end: CloseKind::Broken },
         }
     }
 }

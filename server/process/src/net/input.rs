@@ -3,8 +3,8 @@
 use super::Closed;
 use super::lookahead::Lookahead;
 use super::guard::BatchGuard;
-use protocol::link::LinkEnd;
-use protocol::request::Progress;
+use protocol::link::CloseKind;
+use protocol::request::RequestParser;
 use session::{Conn, SessionFlags};
 use stats::ThreadStats;
 use std::collections::BTreeSet;
@@ -30,7 +30,7 @@ pub(super) struct Input {
 /// The state of parsing the input of one connection.
 #[derive(Default)]
 pub(super) struct Parser {
-    pub progress: Progress,
+    pub progress: RequestParser,
     pub ahead: Lookahead,
 }
 
@@ -63,7 +63,7 @@ impl Input {
                 return Ok(0);
             }
             ended => {
-                conn.note_peer_closed(Some(if ended.is_ok() { LinkEnd::Closed } else { LinkEnd::Broken }));
+                conn.note_peer_closed(Some(if ended.is_ok() { CloseKind::Closed } else { CloseKind::Broken }));
                 return Err(Closed);
             }
         };

@@ -10,7 +10,7 @@ use mio::event::Event;
 use mio::{Events, Interest, Poll, Token, Waker};
 use node::Server;
 use os::clock;
-use protocol::link::LinkEnd;
+use protocol::link::CloseKind;
 use session::{Conn, Mail, Mailbox, SessionFlags, Ticket, Wait};
 use std::io;
 use std::sync::Arc;
@@ -361,7 +361,7 @@ impl IoThread {
     fn lingers(&self, conn: &mut Conn) -> bool {
         let is_sound =
             conn.peer_closed() && !conn.is_waiting() && self.worker.outbox.replies.bytes.is_empty();
-        let lingers = is_sound && conn.end() == LinkEnd::Closed && conn.is_held();
+        let lingers = is_sound && conn.end() == CloseKind::Closed && conn.is_held();
         if lingers {
             conn.session_mut().close_after_reply();
         }

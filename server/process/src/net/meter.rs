@@ -13,7 +13,7 @@ use acl::{DelayGuard, Usage, UsageDelta};
 use command_table::{Command, Flags, Group, table};
 use os::clock;
 use protocol::Argv;
-use protocol::request::{Limits, Progress, Step};
+use protocol::request::{Limits, RequestParser, ParseStep};
 use session::{ClientMode, Conn, Session, SessionFlags, Wait};
 use stats::ThreadStats;
 use std::collections::HashMap;
@@ -205,12 +205,12 @@ fn is_between_nodes(session: &Session, command: &Command) -> bool {
 /// Returns the command at the beginning of `input`, and whether it is complete and short enough for a probe.
 fn peek(input: &[u8]) -> Option<(&'static Command, bool)> {
     let input = &input[..input.len().min(PROBE_BYTES_MAX)];
-    let mut progress = Progress::default();
+    let mut progress = RequestParser::default();
     match progress.resume(input, &Limits { bulk_max: PROBE_BYTES_MAX as i64, unauthenticated: false }) {
-        Ok(Step::Inline { args, .. }) => Some((table().resolve(args.as_argv())?, true)),
+        Ok(ParseStep::Inline { args, .. }) => Some((table().resolve(args.as_argv())?, true)),
         _ if progress.ranges.is_empty() => None,
         step => {
-            let is_short = matches!(step, Ok(Step::Command { .. }));
+            let is_short = matches!(step, Ok(ParseStep::Command { .. }));
             Some((table().resolve(Argv::new(input, &progress.ranges))?, is_short))
         }
     }

@@ -14,7 +14,7 @@ use command_table::Flags;
 use commands::{Batch, ServerConditions, Executor, Invocation, Outcome, CommandSizes, SpecialAccess};
 use node::Server;
 use os::clock;
-use protocol::request::{Limits, Progress, Step};
+use protocol::request::{Limits, RequestParser, ParseStep};
 use protocol::{Argv, Reply};
 use session::{Conn, Debugger, REPLIES_BYTES, ConnRequest, Session, SessionFlags, Wait};
 use std::mem;
@@ -257,29 +257,29 @@ impl Worker {
         &mut self,
         guard: &mut BatchGuard<'_>,
         conn: &mut Conn,
-        progress: &mut Progress,
+        progress: &mut RequestParser,
         buf: &[u8],
         limits: &Limits,
     ) -> Option<usize> {
         let out = &mut self.outbox.replies.bytes;
         let consumed = match progress.resume(buf, limits) {
-            Ok(Step::NeedMore) => return None,
-            Ok(Step::Command { consumed }) if conn.has_large_arguments() => {
+            Ok(ParseStep::NeedMore) => return None,
+            Ok(ParseStep::Command { consumed }) if conn.has_large_arguments() => {
                 // Keep the parser state for a retry, because large arguments cannot be parsed twice.
                 if !self.run_large_command(guard, conn, progress, &buf[..consumed]) {
                     return None;
                 }
                 Some(consumed)
             }
-            Ok(Step::Command { consumed }) => {
+            Ok(ParseStep::Command { consumed }) => {
                 let command = IncomingCommand::new(Argv::new(buf, &progress.ranges), &buf[..consumed]);
                 self.run_command(guard, conn, &command).then_some(consumed)
             }
-            Ok(Step::Inline { consumed, args }) => {
+            Ok(ParseStep::Inline { consumed, args }) => {
                 let command = IncomingCommand::new(args.as_argv(), &buf[..consumed]);
                 self.run_command(guard, conn, &command).then_some(consumed)
             }
-            Ok(Step::Nothing { consumed }) => {
+            Ok(ParseStep::Nothing { consumed }) => {
                 guard.server.replication.handle_empty_line(conn, &buf[..consumed], out);
                 Some(consumed)
             }
@@ -299,7 +299,7 @@ impl Worker {
         &mut self,
         guard: &mut BatchGuard<'_>,
         conn: &mut Conn,
-        progress: &mut Progress,
+        progress: &mut RequestParser,
         raw: &[u8],
     ) -> bool {
         conn.consume_large(|conn, large| {

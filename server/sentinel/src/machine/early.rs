@@ -18,7 +18,7 @@ use crate::address::Address;
 use crate::info::Role;
 use crate::notice::RoleVerdict;
 use crate::watch::FOLLOWS_MS;
-use protocol::link::{Endpoints, grace_period_ms};
+use protocol::link::{EndpointsDigest, grace_period_ms};
 
 /// The deadline for promoting a replica in a fast failover, measured from the vote request.
 pub(super) const ELECTION_MS: i64 = 1000;
@@ -69,7 +69,7 @@ impl Master {
 
     /// Records the Pub/Sub connection's endpoints as the master sees them. The master omits them if it does not allow a
     /// fast failover.
-    pub(super) fn note_link(&mut self, cx: &mut Cx<'_>, endpoints: Option<Endpoints>) {
+    pub(super) fn note_link(&mut self, cx: &mut Cx<'_>, endpoints: Option<EndpointsDigest>) {
         self.server.link.set_peers_endpoints(endpoints);
         if std::mem::replace(&mut self.allows_early_failover, endpoints.is_some()) != endpoints.is_some() {
             let can = if endpoints.is_some() { "can" } else { "cannot" };

@@ -3,7 +3,7 @@
 use crate::address::Address;
 use crate::hosts::Hosts;
 use crate::timing::Timing;
-use protocol::link::{Endpoints, LinkEnd};
+use protocol::link::{EndpointsDigest, CloseKind};
 
 /// The context for one call into the state machine: clocks, resolved host names, random number generator and output
 /// buffer.
@@ -35,9 +35,9 @@ pub enum Event {
     /// Runs periodic work, which Redis does every 50 to 100 ms.
     Tick,
     /// A connection is established. `local_ip` is the address of this Sentinel.
-    LinkUp { link: LinkId, local_ip: String, endpoints: Endpoints },
+    LinkUp { link: LinkId, local_ip: String, endpoints: EndpointsDigest },
     /// A connection has ended, or could not be established for another reason than a refusal.
-    LinkDown { link: LinkId, end: LinkEnd },
+    LinkDown { link: LinkId, end: CloseKind },
     /// A connection was refused. Like `LinkDown`, except that the next attempt comes sooner.
     ConnectRefused { link: LinkId },
     /// The reply to the oldest command on this link that has no reply yet.

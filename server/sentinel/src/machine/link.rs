@@ -3,7 +3,7 @@
 use super::event::{Action, Cx, LinkId, Purpose};
 use super::refusals::ErrorReplyLog;
 use crate::address::Address;
-use protocol::link::{Endpoints, LinkEnd, is_evidence};
+use protocol::link::{EndpointsDigest, CloseKind, indicates_peer_exit};
 use std::collections::VecDeque;
 
 /// The minimum interval between connection attempts, as in Redis.
@@ -60,8 +60,8 @@ pub(super) struct Connection {
     opened_ms: i64,
     pub local_ip: String,
     /// The connection's endpoints as this Sentinel sees them. `peers_endpoints` is the server's view.
-    pub endpoints: Option<Endpoints>,
-    peers_endpoints: Option<Endpoints>,
+    pub endpoints: Option<EndpointsDigest>,
+    peers_endpoints: Option<EndpointsDigest>,
     expected: VecDeque<ExpectedReply>,
 }
 
@@ -198,25 +198,25 @@ impl Link {
     }
 
     /// Forgets a connection that has ended.
-    pub(super) fn lost(&mut self, id: LinkId, end: LinkEnd, now_ms: i64) {
+    pub(super) fn lost(&mut self, id: LinkId, end: CloseKind, now_ms: i64) {
         if self.commands.take_if(|connection| connection.id == id).is_some_and(|lost| lost.is_up) {
             self.lost_ms = Some(now_ms);
         }
         if let Some(Connection { endpoints: Some(own), peers_endpoints, .. }) =
             self.subscription.take_if(|connection| connection.id == id)
-            && is_evidence(end, own, peers_endpoints)
+            && indicates_peer_exit(end, own, peers_endpoints)
         {
             self.evidence_ms = Some(now_ms);
         }
     }
 
     /// Returns this Sentinel's view of the Pub/Sub connection's endpoints, once all setup commands have been answered.
-    pub(super) fn subscription_endpoints(&self) -> Option<Endpoints> {
+    pub(super) fn subscription_endpoints(&self) -> Option<EndpointsDigest> {
         self.subscription.as_ref().filter(|connection| connection.expected.is_empty())?.endpoints
     }
 
     /// Records the server's view of the Pub/Sub connection's endpoints.
-    pub(super) fn set_peers_endpoints(&mut self, endpoints: Option<Endpoints>) {
+    pub(super) fn set_peers_endpoints(&mut self, endpoints: Option<EndpointsDigest>) {
         if let Some(connection) = &mut self.subscription {
         connection.peers_endpoints = endpoints;
         }

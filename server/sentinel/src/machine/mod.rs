@@ -57,7 +57,7 @@ use crate::settings::{Conf, Epoch, GlobalOptions, MasterConf, SentinelId};
 use instance::{Master, Replica, Server, Vote, PeerOpinion};
 use link::Link;
 use profile::{MasterProfile, EventSubject};
-use protocol::link::LinkEnd;
+use protocol::link::CloseKind;
 use std::collections::BTreeMap;
 
 /// The state machine of one Sentinel.
@@ -201,7 +201,7 @@ impl Machine {
                 if let Some(instance) = self.link_mut(link) {
                 instance.refused(cx.steady_ms);
                 }
-                self.link_down(cx, link, LinkEnd::Broken);
+                self.link_down(cx, link, CloseKind::Broken);
             }
             Event::Reply { link, reply } => self.reply(cx, link, reply),
             Event::Hello { link, message } => {
@@ -219,7 +219,7 @@ impl Machine {
         self.finish_call(cx, start);
     }
 
-    fn link_down(&mut self, cx: &Cx<'_>, link: LinkId, end: LinkEnd) {
+    fn link_down(&mut self, cx: &Cx<'_>, link: LinkId, end: CloseKind) {
         if let Some(instance) = self.link_mut(link) {
         instance.lost(link, end, cx.steady_ms);
         }

@@ -13,7 +13,7 @@ use crate::hello::Hello;
 use crate::info::Role;
 use crate::notice::{Notice, RoleVerdict};
 use crate::settings::{Epoch, GlobalOptions, MasterOptions};
-use protocol::link::Endpoints;
+use protocol::link::EndpointsDigest;
 use std::collections::BTreeSet;
 
 /// How often INFO is requested while the reply matters for a failover.
@@ -36,7 +36,7 @@ impl Machine {
         }
     }
 
-    pub(super) fn link_up(&mut self, cx: &mut Cx<'_>, id: LinkId, local_ip: &str, endpoints: Endpoints) {
+    pub(super) fn link_up(&mut self, cx: &mut Cx<'_>, id: LinkId, local_ip: &str, endpoints: EndpointsDigest) {
         let Some(owner) = self.shared.links.owners.get(&id).cloned() else { return };
         let (user, pass) = self.credentials(&owner);
         let command = |name: &str| match &owner {

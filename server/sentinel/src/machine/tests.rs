@@ -10,7 +10,7 @@ use crate::hosts::Hosts;
 use crate::notice::{Notice, RoleVerdict};
 use crate::settings::MasterOptions;
 use crate::timing::Timing;
-use protocol::link::Endpoints;
+use protocol::link::EndpointsDigest;
 use std::collections::{BTreeSet, VecDeque};
 
 const SELF: &str = "5e1f5e1f5e1f5e1f5e1f5e1f5e1f5e1f5e1f5e1f";
@@ -133,13 +133,13 @@ impl Bench {
                 let event = if self.refuses {
                     Event::ConnectRefused { link }
                 } else {
-                    Event::LinkDown { link, end: LinkEnd::Broken }
+                    Event::LinkDown { link, end: CloseKind::Broken }
                 };
                 self.call(|machine, cx| machine.step(cx, event));
             }
             Action::Connect { link, address, .. } => {
                 self.links.insert(link, address);
-                let endpoints = Endpoints::from_bits(link.number()).expect("IDs begin at 1");
+                let endpoints = EndpointsDigest::from_bits(link.number()).expect("IDs begin at 1");
                 self.call(|machine, cx| {
                     machine.step(cx, Event::LinkUp { link, local_ip: "10.0.1.3".into(), endpoints })
                 });

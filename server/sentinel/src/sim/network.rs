@@ -2,7 +2,7 @@
 
 use super::server::Link;
 use super::world::{Host, World};
-use protocol::link::{Endpoints, LinkEnd};
+use protocol::link::{EndpointsDigest, CloseKind};
 use std::collections::BTreeMap;
 
 /// What the connections to a server pass through.
@@ -17,14 +17,14 @@ pub(super) enum Proxy {
 
 impl Proxy {
     /// Returns how the client and the server see the connection with this number.
-    pub(super) fn endpoints(self, number: u64) -> (Endpoints, Endpoints) {
-        let seen = |bits| Endpoints::from_bits(bits).expect("numbers begin at 1");
+    pub(super) fn endpoints(self, number: u64) -> (EndpointsDigest, EndpointsDigest) {
+        let seen = |bits| EndpointsDigest::from_bits(bits).expect("numbers begin at 1");
         (seen(number), seen(if self == Proxy::Changing { !number } else { number }))
     }
 
     /// Returns how one side sees the end that the other side has caused. Proxies do not pass resets on.
-    pub(super) fn passes_on(self, end: LinkEnd) -> LinkEnd {
-        if self == Proxy::None { end } else { LinkEnd::Closed }
+    pub(super) fn passes_on(self, end: CloseKind) -> CloseKind {
+        if self == Proxy::None { end } else { CloseKind::Closed }
     }
 }
 
@@ -60,7 +60,7 @@ impl World {
     /// Puts a proxy in front of a server, or removes it. The Sentinels must connect again.
     pub(super) fn set_proxy(&mut self, host: Host, proxy: Proxy) {
         self.network.proxies.insert(host, proxy);
-        self.cut(host, &self.sentinels().collect::<Vec<Host>>(), LinkEnd::Broken);
+        self.cut(host, &self.sentinels().collect::<Vec<Host>>(), CloseKind::Broken);
     }
 
     pub(super) fn random_barrier(&mut self) -> Barrier {
@@ -71,7 +71,7 @@ impl World {
     /// firewall resets them. A proxy ends, and so closes them in order.
     pub(super) fn isolate(&mut self, host: Host, barrier: Barrier) {
         self.network.barriers.insert(host, barrier);
-        let end = self.network.proxy_of(host).passes_on(LinkEnd::Broken);
+        let end = self.network.proxy_of(host).passes_on(CloseKind::Broken);
         let spared = self.rng.usize(..3 * self.sentinels().end);
         self.cut(host, &self.sentinels().filter(|&other| other != spared).collect::<Vec<Host>>(), end);
         let link = Link::Up { host, started: self.started(host) };

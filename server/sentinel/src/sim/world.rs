@@ -9,7 +9,7 @@ use crate::{
     Action, Address, Conf, Cx, Event, Hello, Hosts, LinkId, Machine, MasterConf, MasterOptions, Notice,
     Purpose, Reply, Timing,
 };
-use protocol::link::{Endpoints, LinkEnd};
+use protocol::link::{EndpointsDigest, CloseKind};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The number of a host. The servers come first, then the Sentinels.
@@ -61,7 +61,7 @@ enum Message {
     Command(Vec<String>),
     Reply(Reply),
     Published(String),
-    Ended(LinkEnd),
+    Ended(CloseKind),
 }
 
 /// A connection from a Sentinel to another host.
@@ -74,8 +74,8 @@ struct Connection {
     purpose: Purpose,
     proxy: Proxy,
     /// How the server sees the connection, and how the client does.
-    at_server: Endpoints,
-    at_client: Endpoints,
+    at_server: EndpointsDigest,
+    at_client: EndpointsDigest,
     opened_ms: i64,
     to_server: VecDeque<Message>,
     to_client: VecDeque<Message>,
@@ -369,12 +369,12 @@ impl World {
     fn forget(&mut self, id: u64) {
         let Some(connection) = self.connections.get(&id) else { return };
         self.links.remove(&(connection.client, connection.link));
-        self.end_at_server(id, connection.proxy.passes_on(LinkEnd::Broken));
+        self.end_at_server(id, connection.proxy.passes_on(CloseKind::Broken));
         self.connections.remove(&id);
     }
 
     /// Ends a connection for the process that has accepted it.
-    fn end_at_server(&mut self, id: u64, end: LinkEnd) {
+    fn end_at_server(&mut self, id: u64, end: CloseKind) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let (now_ms, host, link) = (self.now_ms, connection.server, connection.at_server);
         if connection.accepted_by.take() == Some(self.started(host)) && host < self.servers {
@@ -383,7 +383,7 @@ impl World {
     }
 
     /// Ends the connections from these clients to a host. Both sides see the same `end`.
-    pub(super) fn cut(&mut self, host: Host, clients: &[Host], end: LinkEnd) {
+    pub(super) fn cut(&mut self, host: Host, clients: &[Host], end: CloseKind) {
         let is_cut =
             |c: &Connection| c.server == host && clients.contains(&c.client) && c.accepted_by.is_some();
         let cut = self.connections.iter().filter(|(_, connection)| is_cut(connection));
@@ -394,7 +394,7 @@ impl World {
     }
 
     /// A process has ended a connection that it had accepted.
-    fn end_at_client(&mut self, id: u64, end: LinkEnd) {
+    fn end_at_client(&mut self, id: u64, end: CloseKind) {
         let Some(connection) = self.connections.get(&id) else { return };
         self.send(id, false, Message::Ended(connection.proxy.passes_on(end)));
     }
@@ -429,7 +429,7 @@ impl World {
             self.push(RETRY_MS, SimEvent::Connect { connection: id });
         } else if !open || refused {
             self.forget(id);
-            let end = LinkEnd::Broken;
+            let end = CloseKind::Broken;
             let event = if refused { Event::ConnectRefused { link } } else { Event::LinkDown { link, end } };
             self.call(client, |machine, cx| machine.step(cx, event));
         } else {
@@ -509,8 +509,8 @@ impl World {
                 };
                 let killed = self.connections.iter().filter(|(other, c)| **other != id && is_killed(c));
                 for id in killed.map(|(id, _)| *id).collect::<Vec<u64>>() {
-                    self.end_at_server(id, LinkEnd::Broken);
-                    self.end_at_client(id, LinkEnd::Broken);
+                    self.end_at_server(id, CloseKind::Broken);
+                    self.end_at_client(id, CloseKind::Broken);
                 }
                 ok()
             }
@@ -591,7 +591,7 @@ impl World {
         own.map(|(_, id)| *id).collect::<Vec<u64>>().into_iter().for_each(|id| self.forget(id));
         let others = self.connections.iter().filter(|(_, c)| c.server == host && c.accepted_by.is_some());
         for (id, is_read) in others.map(|(id, c)| (*id, c.to_server.is_empty())).collect::<Vec<_>>() {
-            self.end_at_client(id, if is_read { LinkEnd::Closed } else { LinkEnd::Broken });
+            self.end_at_client(id, if is_read { CloseKind::Closed } else { CloseKind::Broken });
         }
     }
 

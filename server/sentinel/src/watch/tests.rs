@@ -10,12 +10,12 @@ fn notice(sentinel: &str, verdict: RoleVerdict) -> Notice {
     Notice { verdict, down_after_ms: 30_000, ..Notice::parse(&text).expect("a notice") }
 }
 
-fn link(bits: u64) -> Endpoints {
-    Endpoints::from_bits(bits).expect("not 0")
+fn link(bits: u64) -> EndpointsDigest {
+    EndpointsDigest::from_bits(bits).expect("not 0")
 }
 
 /// A Sentinel that knows one replica confirms the master. Returns the link in the reply.
-fn confirm(watch: &mut SentinelWatch, now_ms: i64, sentinel: &str, bits: u64) -> Option<Endpoints> {
+fn confirm(watch: &mut SentinelWatch, now_ms: i64, sentinel: &str, bits: u64) -> Option<EndpointsDigest> {
     watch.notice(now_ms, Notice { replicas: 1, link: Some(link(bits)), ..notice(sentinel, RoleVerdict::Master) })
 }
 
@@ -101,10 +101,10 @@ fn a_master_that_was_silent_for_the_timeout_needs_new_confirmations() {
 #[test]
 fn a_master_holds_writes_while_enough_sentinels_may_have_evidence() {
     let mut watch = confirmed_master();
-    watch.link_ended(2000, link(1), LinkEnd::Closed);
-    watch.link_ended(2000, link(3), LinkEnd::Broken);
+    watch.link_ended(2000, link(1), CloseKind::Closed);
+    watch.link_ended(2000, link(3), CloseKind::Broken);
     assert_eq!(watch.holds_until_ms(), 0);
-    watch.link_ended(2000, link(2), LinkEnd::Closed);
+    watch.link_ended(2000, link(2), CloseKind::Closed);
     assert_eq!(watch.holds_until_ms(), 2000 + 30_000 + FAILOVER_MS);
     assert_eq!(confirm(&mut watch, 2001, "a", 1), None);
     assert!(watch.holds_until_ms() > 0, "the notice was under way");
@@ -117,7 +117,7 @@ fn a_silent_sentinel_does_not_outweigh_one_with_evidence() {
     let mut watch = confirmed_master();
     confirm(&mut watch, 9000, "a", 1);
     confirm(&mut watch, 9000, "b", 2);
-    watch.link_ended(9000, link(1), LinkEnd::Closed);
+    watch.link_ended(9000, link(1), CloseKind::Closed);
     assert_eq!(watch.holds_until_ms(), 0);
     watch.tick(1001 + NOTICE_MS, false);
     assert!(watch.holds_until_ms() > 1001 + NOTICE_MS);

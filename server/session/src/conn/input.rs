@@ -3,7 +3,7 @@
 use super::Conn;
 use crate::large_arguments::{LARGE_ARGUMENT_BYTES, LargeArguments};
 use os::Socket;
-use protocol::request::Progress;
+use protocol::request::RequestParser;
 use std::io::{self, Read};
 use std::mem;
 use transport::Received;
@@ -53,7 +53,7 @@ impl Conn {
     pub fn keep_incomplete(&mut self, rest: &[u8]) {
         let begun = self.progress.as_mut().and_then(|progress| {
             let len = progress.take_large(LARGE_ARGUMENT_BYTES)?;
-            Some((progress.understood(), len))
+            Some((progress.parsed_len(), len))
         });
         let Some((at, len)) = begun else { return self.input.extend_from_slice(rest) };
         self.large.get_or_insert_default().begin(at, len);
@@ -112,12 +112,12 @@ impl Conn {
     }
 
     /// Keeps the state of parsing an incomplete command, until [`Conn::resume_parsing`].
-    pub fn suspend_parsing(&mut self, progress: Progress) {
+    pub fn suspend_parsing(&mut self, progress: RequestParser) {
         self.progress = Some(Box::new(progress));
     }
 
     #[inline]
-    pub fn resume_parsing(&mut self) -> Option<Box<Progress>> {
+    pub fn resume_parsing(&mut self) -> Option<Box<RequestParser>> {
         self.progress.take()
     }
 

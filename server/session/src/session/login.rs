@@ -96,7 +96,7 @@ impl Session {
     }
 
     /// Returns the connection's endpoints as seen by this server. `None` for a Unix socket.
-    pub fn endpoints(&self) -> Option<protocol::link::Endpoints> {
+    pub fn endpoints(&self) -> Option<protocol::link::EndpointsDigest> {
         Some(os::link_endpoints(self.peer.parse().ok()?, self.local.parse().ok()?))
     }
 

@@ -2,7 +2,7 @@
 
 use super::{keys, replication, to_cluster};
 use client::{Client, ClientError, Info, Value, attribute};
-use protocol::{AbsentType, Module};
+use protocol::{UnsupportedType, Module};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use survey::{Logins, Node, Role};
@@ -227,7 +227,7 @@ impl Inspector<'_> {
         for (db, _) in info.databases() {
             let found = keys::of_absent_types(&mut self.client, db);
             for (name, (count, key)) in self.unless_refused("key types", found)?.unwrap_or_default() {
-                let title = AbsentType::named(&name)
+                let title = UnsupportedType::named(&name)
                     .map_or_else(|| format!("keys of type '{name}'"), |known| known.title.into());
                 self.report
                     .add(Weight::Blocker, format!("{title}: {count} in database {db}, such as '{key}'"));

@@ -8,7 +8,7 @@ use bytes::Buf;
 use client::{ClientError, Connection};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags};
-use protocol::{Skipped, Skipper};
+use protocol::{SkippedReply, ReplySkipper};
 use std::io::{self, Write};
 use std::ops::Range;
 use std::os::fd::AsFd;
@@ -114,7 +114,7 @@ impl Input {
 }
 
 struct Tally {
-    skipper: Skipper,
+    skipper: ReplySkipper,
     last_reply: Vec<u8>,
     is_complete: bool,
     replies: u64,
@@ -124,7 +124,7 @@ struct Tally {
 impl Tally {
     fn new(marker: &str) -> Tally {
         let last_reply = format!("${MARKER_LEN}\r\n{marker}\r\n").into_bytes();
-        Tally { skipper: Skipper::default(), last_reply, is_complete: false, replies: 0, errors: 0 }
+        Tally { skipper: ReplySkipper::default(), last_reply, is_complete: false, replies: 0, errors: 0 }
     }
 
     /// Counts the replies that have arrived, and prints the errors. Returns whether anything has arrived.
@@ -148,9 +148,9 @@ impl Tally {
             }
             match self.skipper.skip(&mut rest).map_err(ClientError::Protocol)? {
                 None => return Ok(rest.len()),
-                Some(Skipped::Push) => continue,
-                Some(Skipped::Other) => {}
-                Some(Skipped::Error(text)) => {
+                Some(SkippedReply::Push) => continue,
+                Some(SkippedReply::Other) => {}
+                Some(SkippedReply::Error(text)) => {
                     console.warn(text);
                     self.errors += 1;
                 }

@@ -4,7 +4,7 @@ use super::valkey::syntax;
 use super::{NO_KEY, ROOT, WRITES, budget, document_mut, error, parse_path, rules};
 use crate::common::prelude::*;
 use json::{Location, Value, View};
-use protocol::json_rules::Writer;
+use protocol::json_rules::JsonWriteOrigin;
 use store::lazyfree;
 
 const MAY_BE_KEPT: ReplyError = ReplyError::fixed(
@@ -16,7 +16,7 @@ fn del(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let path = args.next_opt().unwrap_or(ROOT);
     let mut budget = budget::of(cx);
-    let is_in_doubt = matches!(rules::writer(cx, args.argv().name()), Writer::EarlierRedis | Writer::Unknown);
+    let is_in_doubt = matches!(rules::writer(cx, args.argv().name()), JsonWriteOrigin::EarlierRedis | JsonWriteOrigin::Unknown);
     let is_from_file = rules::is_from_file(cx);
     let mut removed = 0;
     let mut is_gone = false;

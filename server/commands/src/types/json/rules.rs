@@ -1,10 +1,10 @@
-//! Chooses Redis' or Valkey's [`Rules`] for each JSON command, and logs writes so that replicas and the AOF reproduce
-//! the same document. A [`Mark`] records the rules in the letter case of a logged command's name.
+//! Chooses Redis' or Valkey's [`JsonSemantics`] for each JSON command, and logs writes so that replicas and the AOF reproduce
+//! the same document. A [`SemanticsMark`] records the rules in the letter case of a logged command's name.
 //!
 //! | command source | rules are chosen by |
 //! |---|---|
 //! | a client | `server-identity`. Redis-only features always follow Redis' rules |
-//! | the master, the AOF, a slot migration | the command's [`Mark`], or else the server that logged it |
+//! | the master, the AOF, a slot migration | the command's [`SemanticsMark`], or else the server that logged it |
 
 use super::valkey::{self, Parser, ValkeyBehavior};
 use crate::common::prelude::*;
@@ -12,14 +12,14 @@ use crate::exec::handlers::Handler;
 use json::valkey::{RedisCompatibility, Path};
 use keyspace::types::json::JsonValue;
 use protocol::Argv;
-use protocol::json_rules::{self, Mark, Rules, Writer};
+use protocol::json_rules::{self, SemanticsMark, JsonSemantics, JsonWriteOrigin};
 
 const NOT_IN_VALKEY: ReplyError =
     ReplyError::fixed("ERR this JSON write is attributed to Valkey, whose module does not support it");
 
-fn of_clients(cx: &Cx<'_>, argv: Argv<'_>) -> Rules {
+fn of_clients(cx: &Cx<'_>, argv: Argv<'_>) -> JsonSemantics {
     let is_valkey = cx.settings.identity == Identity::Valkey;
-    if is_valkey && !argv.iter().skip(2).any(Path::is_only_in_redis) { Rules::Valkey } else { Rules::Redis }
+    if is_valkey && !argv.iter().skip(2).any(Path::is_only_in_redis) { JsonSemantics::Valkey } else { JsonSemantics::Redis }
 }
 
 /// Runs a command that reads.
@@ -29,7 +29,7 @@ pub(super) fn read(
     in_redis: Handler,
     in_valkey: Handler,
 ) -> HandlerResult {
-    if of_clients(cx, args.argv()) == Rules::Valkey { in_valkey(cx, args) } else { in_redis(cx, args) }
+    if of_clients(cx, args.argv()) == JsonSemantics::Valkey { in_valkey(cx, args) } else { in_redis(cx, args) }
 }
 
 /// Whether the running command is replayed from an AOF.
@@ -38,14 +38,14 @@ pub(super) fn is_from_file(cx: &Cx<'_>) -> bool {
 }
 
 /// Returns a logged command's mark. A command received from a stock server has none, regardless of its letter case.
-fn mark_of(cx: &Cx<'_>, name: &[u8]) -> Option<Mark> {
-    let counts = is_from_file(cx) || cx.session.must_obey() && cx.session.json_writer() == Writer::Balas;
-    counts.then(|| Mark::of(name))?
+fn mark_of(cx: &Cx<'_>, name: &[u8]) -> Option<SemanticsMark> {
+    let counts = is_from_file(cx) || cx.session.must_obey() && cx.session.json_writer() == JsonWriteOrigin::Balas;
+    counts.then(|| SemanticsMark::of(name))?
 }
 
 /// Returns the kind of server that logged a command. Commands from clients count as Balas.
-pub(super) fn writer(cx: &Cx<'_>, name: &[u8]) -> Writer {
-    if mark_of(cx, name).is_some() { Writer::Balas } else { cx.session.json_writer() }
+pub(super) fn writer(cx: &Cx<'_>, name: &[u8]) -> JsonWriteOrigin {
+    if mark_of(cx, name).is_some() { JsonWriteOrigin::Balas } else { cx.session.json_writer() }
 }
 
 /// Runs a command that writes. `parse` reads its arguments as Valkey does.
@@ -57,23 +57,23 @@ pub(super) fn write(cx: &mut Cx<'_>, args: &mut Args<'_>, in_redis: Handler, par
     let rules = match (given, cx.session.json_writer()) {
         _ if !is_logged_write => of_clients(cx, argv),
         (Some(mark), _) => mark.rules,
-        (None, Writer::Valkey) => Rules::Valkey,
-        (None, _) => Rules::Redis,
+        (None, JsonWriteOrigin::Valkey) => JsonSemantics::Valkey,
+        (None, _) => JsonSemantics::Redis,
     };
-    if rules == Rules::Valkey && given.is_none() && is_from_file(cx) {
+    if rules == JsonSemantics::Valkey && given.is_none() && is_from_file(cx) {
         let verdict = valkey::compare(cx, argv, parse);
         cx.session.json_evidence.is_ambiguous |= verdict == ValkeyBehavior::Runs(RedisCompatibility::None);
         cx.session.json_evidence.contradicts_writer |= verdict == ValkeyBehavior::Refuses;
     }
     let (mark, result) =
-        match (rules == Rules::Valkey).then(|| parse(&mut Args::new(argv, 1)).transpose()).flatten() {
+        match (rules == JsonSemantics::Valkey).then(|| parse(&mut Args::new(argv, 1)).transpose()).flatten() {
             Some(request) => {
                 let must_compare = cx.keys.is_logged() || is_stream && given.is_none();
                 let result = request.and_then(|request| valkey::write(cx, argv, &request, must_compare));
                 let is_portable = matches!(result, Ok(RedisCompatibility::ExceptOrder | RedisCompatibility::Full));
-                (Some(Mark { rules, is_portable }), result.map(drop))
+                (Some(SemanticsMark { rules, is_portable }), result.map(drop))
             }
-            None if rules == Rules::Valkey && is_logged_write => return Err(NOT_IN_VALKEY),
+            None if rules == JsonSemantics::Valkey && is_logged_write => return Err(NOT_IN_VALKEY),
             None => write_as_redis(cx, args, in_redis, parse),
         };
     if is_stream && !cx.in_script && json_rules::is_write(argv.name()) {
@@ -88,19 +88,19 @@ fn write_as_redis(
     args: &mut Args<'_>,
     handler: Handler,
     parse: Parser,
-) -> (Option<Mark>, HandlerResult) {
+) -> (Option<SemanticsMark>, HandlerResult) {
     let argv = args.argv();
     let changes_before = cx.keys.changes();
     let is_passed_on = cx.keys.is_logged() || cx.session.is(SessionFlags::MASTER);
     let is_for_valkey = is_passed_on && cx.server.replication.has_valkey_reader();
-    let is_unknown = writer(cx, argv.name()) == Writer::Unknown;
+    let is_unknown = writer(cx, argv.name()) == JsonWriteOrigin::Unknown;
     let verdict = (is_for_valkey || is_unknown).then(|| valkey::compare(cx, argv, parse));
     let is_portable = matches!(verdict, Some(ValkeyBehavior::Runs(RedisCompatibility::ExceptOrder | RedisCompatibility::Full)));
     let needs_mark = is_for_valkey
-        || Mark::of(argv.name()).is_some()
+        || SemanticsMark::of(argv.name()).is_some()
         || cx.settings.json_log_rules.is_some()
         || cx.server.disk.saves().dialect().needs_json_marks();
-    let mark = needs_mark.then_some(Mark { rules: Rules::Redis, is_portable });
+    let mark = needs_mark.then_some(SemanticsMark { rules: JsonSemantics::Redis, is_portable });
     let result = handler(cx, args);
     let has_changed = cx.keys.changes() > changes_before;
     if is_unknown && verdict == Some(ValkeyBehavior::Runs(RedisCompatibility::None)) {
@@ -114,7 +114,7 @@ fn write_as_redis(
             let _ = cx.command.spec.each_key(argv, |at, _| keys.push(argv.get(at)));
             keys.sort_unstable();
             keys.dedup();
-            keys.into_iter().for_each(|key| log_document(cx, Rules::Redis, key));
+            keys.into_iter().for_each(|key| log_document(cx, JsonSemantics::Redis, key));
         } else {
             log_marked(cx, mark, argv);
         }
@@ -123,17 +123,17 @@ fn write_as_redis(
 }
 
 /// Logs the running command with a mark.
-pub(super) fn log_marked(cx: &mut Cx<'_>, mark: Mark, argv: Argv<'_>) {
+pub(super) fn log_marked(cx: &mut Cx<'_>, mark: SemanticsMark, argv: Argv<'_>) {
     let name = mark.on(cx.name().to_ascii_uppercase().as_bytes());
     cx.keys.rewrite_with(&[&name], argv.tail(1));
 }
 
 /// Logs the whole state of a key instead of the running command, in a form that means the same in every server.
-pub(super) fn log_document(cx: &mut Cx<'_>, rules: Rules, key: &[u8]) {
+pub(super) fn log_document(cx: &mut Cx<'_>, rules: JsonSemantics, key: &[u8]) {
     let Some(text) = cx.keys.held_typed::<JsonValue>(key).map(|document| document.to_text()) else {
         return cx.keys.rewrite(&[b"DEL", key]);
     };
-    cx.keys.rewrite(&[&Mark { rules, is_portable: true }.on(b"JSON.SET"), key, b"$", &text]);
+    cx.keys.rewrite(&[&SemanticsMark { rules, is_portable: true }.on(b"JSON.SET"), key, b"$", &text]);
     // Log the TTL again, because Valkey's JSON.SET removes it.
     if let Some(at_ms) = cx.keys.held(key).and_then(Entry::expire_at_ms) {
         cx.keys.rewrite(&[b"PEXPIREAT", key, at_ms.to_string().as_bytes()]);

@@ -26,10 +26,10 @@ impl Bench {
 
     /// Ends the process of the master: its connections are closed, and nothing answers at its address.
     fn crash_master(&mut self, replica_info: &str) {
-        self.lose_master(replica_info, LinkEnd::Closed);
+        self.lose_master(replica_info, CloseKind::Closed);
     }
 
-    fn lose_master(&mut self, replica_info: &str, end: LinkEnd) {
+    fn lose_master(&mut self, replica_info: &str, end: CloseKind) {
         for host in [OLD_REPLICA, NEW_REPLICA] {
             self.infos.insert(host.to_owned(), replica_info.to_owned());
         }
@@ -59,7 +59,7 @@ fn a_crashed_master_is_replaced_before_down_after_milliseconds() {
 
 #[test]
 fn resets_refusals_and_the_close_of_a_proxy_are_no_evidence() {
-    for (has_proxy, end) in [(false, LinkEnd::Broken), (true, LinkEnd::Closed)] {
+    for (has_proxy, end) in [(false, CloseKind::Broken), (true, CloseKind::Closed)] {
         let mut bench = Bench::with_balas_master("early_failover=1");
         (bench.refuses, bench.has_proxy) = (true, has_proxy);
         bench.pass(2000);
@@ -133,7 +133,7 @@ fn an_awaited_master_is_not_replaced_at_the_moment_of_its_start() {
     bench.hello(&format!("10.0.1.1,26379,{},1,m,{MASTER},6379,1", "a".repeat(40)));
     let restarted =
         |id: &str| format!("run_id:{}\n{}", id.repeat(40), orphan_info("a", 100, "planned_start=1"));
-    bench.lose_master(&restarted("b"), LinkEnd::Broken);
+    bench.lose_master(&restarted("b"), CloseKind::Broken);
     bench.infos.insert(OLD_REPLICA.to_owned(), restarted("c").replace("role:slave", "role:master"));
     bench.pass(15_000);
     assert!(bench.machine.masters["m"].awaits_start, "{:#?}", bench.events);
@@ -190,14 +190,14 @@ fn a_replica_replaces_an_empty_master_after_any_outage() {
 
 #[test]
 fn a_failover_is_repeated_as_soon_as_there_is_a_suitable_replica_only_if_the_master_has_ended() {
-    for end in [LinkEnd::Closed, LinkEnd::Broken] {
+    for end in [CloseKind::Closed, CloseKind::Broken] {
         let mut bench = Bench::with_balas_master("early_failover=1");
         bench.lose_master(&(orphan_info("a", 200, "") + "slave_priority:0\n"), end);
         bench.pass(10_000);
         assert!(!bench.is_replaced());
         bench.infos.insert(NEW_REPLICA.to_owned(), orphan_info("a", 200, ""));
         bench.pass(2000);
-        assert_eq!(bench.is_replaced(), end == LinkEnd::Closed, "{:#?}", bench.events);
+        assert_eq!(bench.is_replaced(), end == CloseKind::Closed, "{:#?}", bench.events);
         bench.pass(40_000);
         assert!(bench.is_replaced(), "{:#?}", bench.events);
     }

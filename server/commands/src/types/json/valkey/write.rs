@@ -11,12 +11,12 @@ use json::valkey::{RedisCompatibility, Edits, ReplicatedCommand, Error, Limits, 
 use json::{Budget, Format, MAX_DEPTH, Selection, SetMode, Value, View};
 use keyspace::types::json::JsonValue;
 use keyspace::types::number::general_text;
-use protocol::json_rules::{Mark, Rules};
+use protocol::json_rules::{SemanticsMark, JsonSemantics};
 use protocol::{Argv, Reply};
 use store::lazyfree;
 
 const NOT_AT_ROOT: ReplyError = ReplyError::of_state("SYNTAXERR A new Valkey key's path must be root");
-const PORTABLE: Mark = Mark { rules: Rules::Valkey, is_portable: true };
+const PORTABLE: SemanticsMark = SemanticsMark { rules: JsonSemantics::Valkey, is_portable: true };
 /// Valkey publishes JSON events in the generic class, and Redis in the module class. Balas notifies subscribers of
 /// either.
 const EVENTS: EventClasses = EventClasses::GENERIC.union(EventClasses::MODULE);
@@ -197,7 +197,7 @@ impl AppliedWrite {
     }
 
     fn log(&self, cx: &mut Cx<'_>, key: &[u8]) {
-        let AppliedWrite::Effects(effects) = self else { return rules::log_document(cx, Rules::Valkey, key) };
+        let AppliedWrite::Effects(effects) = self else { return rules::log_document(cx, JsonSemantics::Valkey, key) };
         for ReplicatedCommand { name, arguments } in effects {
             let name = PORTABLE.on(name.as_bytes());
             cx.keys.rewrite(&Vec::from_iter(
