@@ -7,20 +7,20 @@ use std::cell::Cell;
 const INTERVAL: usize = 1024;
 
 pub struct Deadline<'a> {
-    is_late: &'a dyn Fn() -> bool,
+    is_timed_out: &'a dyn Fn() -> bool,
     work_left: Cell<usize>,
 }
 
 impl<'a> Deadline<'a> {
-    pub fn new(is_late: &'a dyn Fn() -> bool) -> Deadline<'a> {
-        Deadline { is_late, work_left: Cell::new(0) }
+    pub fn new(is_timed_out: &'a dyn Fn() -> bool) -> Deadline<'a> {
+        Deadline { is_timed_out, work_left: Cell::new(0) }
     }
 
     #[inline]
     pub fn spend(&self, work: usize) -> Result<(), Error> {
         match self.work_left.get().checked_sub(work) {
             Some(left) => self.work_left.set(left),
-            None if (self.is_late)() => return Err(Error::Timeout),
+            None if (self.is_timed_out)() => return Err(Error::Timeout),
             None => self.work_left.set(INTERVAL),
         }
         Ok(())

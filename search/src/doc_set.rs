@@ -157,7 +157,7 @@ impl DocSet {
 }
 
 /// Builds a [`DocSet`] from documents added in any order.
-pub(crate) struct Union {
+pub(crate) struct DocSetBuilder {
     /// An exclusive upper bound on document IDs.
     end: usize,
     list: Vec<DocId>,
@@ -165,9 +165,9 @@ pub(crate) struct Union {
     words: Vec<u64>,
 }
 
-impl Union {
-    pub(crate) fn new(end: usize) -> Union {
-        Union { end, list: Vec::new(), words: Vec::new() }
+impl DocSetBuilder {
+    pub(crate) fn new(end: usize) -> DocSetBuilder {
+        DocSetBuilder { end, list: Vec::new(), words: Vec::new() }
     }
 
     /// Switches to a bitmap if `count` more documents would make the list too long.

@@ -1,9 +1,9 @@
 //! The values that an index needs from a key. They are extracted under the slot lock, and analyzed after its release.
 
-use crate::definition::{Definition, Field, Kind, Properties};
-use crate::error::Misfit;
+use crate::definition::{Definition, Field, FieldKind, DocumentProperties};
+use crate::error::DocumentError;
 use crate::expression::Value;
-use crate::vector::Space;
+use crate::vector::VectorSpace;
 use keyspace::thin::SharedBytes;
 use keyspace::types::hash::HashValue;
 
@@ -24,7 +24,7 @@ pub enum Source<'a> {
 
 /// A field's value before analysis.
 #[derive(Clone, Debug)]
-pub(crate) enum Raw {
+pub(crate) enum RawValue {
     Missing,
     /// A hash field's value, or the strings or vectors at a JSON path. Empty for JSON null.
     Strings(Vec<SharedBytes>),
@@ -41,7 +41,7 @@ pub struct Document {
 #[derive(Clone, Debug)]
 enum Content {
     /// A hash's values: the schema fields in order, and the inputs for options such as FILTER.
-    Fields(Vec<Raw>, Vec<Option<SharedBytes>>),
+    Fields(Vec<RawValue>, Vec<Option<SharedBytes>>),
     /// A JSON document that shares memory with the key. Paths are evaluated later, because they can have many matches.
     Json(json::Value),
 }
@@ -54,13 +54,13 @@ impl Document {
             Source::Hash { hash, now_ms } => {
                 let value_of = |field: &Field| {
                     let Some(value) = hash.live(now_ms).share(&field.location.identifier) else {
-                        return Raw::Missing;
+                        return RawValue::Missing;
                     };
                     growth_bytes += match field.kind {
-                        Kind::Tag { .. } | Kind::Text { .. } => GROWTH_PER_BYTE * value.len(),
+                        FieldKind::Tag { .. } | FieldKind::Text { .. } => GROWTH_PER_BYTE * value.len(),
                         _ => value.len(),
                     };
-                    Raw::Strings(vec![value])
+                    RawValue::Strings(vec![value])
                 };
                 let values = definition.fields.iter().map(value_of).collect();
                 let inputs = definition.rules.inputs.iter();
@@ -83,7 +83,7 @@ impl Document {
     }
 
     /// Returns the document's language, score and payload, or `None` if the index's FILTER rejects it.
-    pub(crate) fn properties(&self, definition: &Definition, key: &[u8]) -> Option<Properties> {
+    pub(crate) fn properties(&self, definition: &Definition, key: &[u8]) -> Option<DocumentProperties> {
         let row = definition.rules.inputs.iter().enumerate().map(|(place, input)| match &self.content {
             Content::Fields(_, inputs) => Some(Value::Text(inputs.get(place)?.as_ref()?.to_vec())),
             Content::Json(root) => input.location.select(root).first().map(|&value| value.into()),
@@ -92,7 +92,7 @@ impl Document {
     }
 
     /// Returns the values in the order of the schema.
-    pub(crate) fn into_values(self, definition: &Definition) -> Result<Vec<Raw>, Misfit> {
+    pub(crate) fn into_values(self, definition: &Definition) -> Result<Vec<RawValue>, DocumentError> {
         match self.content {
             Content::Fields(values, _) => Ok(values),
             Content::Json(root) => definition
@@ -104,9 +104,9 @@ impl Document {
     }
 }
 
-fn from_json(field: &Field, matches: &[json::View<'_>]) -> Result<Raw, Misfit> {
+fn from_json(field: &Field, matches: &[json::View<'_>]) -> Result<RawValue, DocumentError> {
     if matches.is_empty() {
-        return Ok(Raw::Missing);
+        return Ok(RawValue::Missing);
     }
     let mut values = Vec::new();
     for &value in matches {
@@ -115,31 +115,31 @@ fn from_json(field: &Field, matches: &[json::View<'_>]) -> Result<Raw, Misfit> {
             None => values.push(value),
         }
     }
-    if let Kind::Vector { space, .. } = &field.kind {
+    if let FieldKind::Vector { space, .. } = &field.kind {
         let arrays =
             matches.iter().filter(|value| !value.is_null()).map(|value| value.elements().map(Vec::from_iter));
         // If the matches are not all arrays, treat them as the components of a single vector.
         let vectors = arrays.collect::<Option<Vec<_>>>().unwrap_or_else(|| vec![values]);
         let vectors = vectors.iter().map(|components| vector_from_json(field, space, components));
-        return vectors.collect::<Result<_, _>>().map(Raw::Strings);
+        return vectors.collect::<Result<_, _>>().map(RawValue::Strings);
     }
     let values = values.iter().copied().filter(|value| !value.is_null());
     let raw = match field.kind {
-        Kind::Numeric => {
+        FieldKind::Numeric => {
             let numbers = values.clone().map(json::View::as_f64).collect::<Option<_>>();
             numbers.map(|numbers| {
-                Raw::Numbers(numbers, values.take(1).find_map(|first| Value::from(first).rest()))
+                RawValue::Numbers(numbers, values.take(1).find_map(|first| Value::from(first).rest()))
             })
         }
-        _ => values.map(|value| string_from_json(field, value)).collect::<Option<_>>().map(Raw::Strings),
+        _ => values.map(|value| string_from_json(field, value)).collect::<Option<_>>().map(RawValue::Strings),
     };
-    raw.ok_or_else(|| Misfit::JsonType((&field.name).into()))
+    raw.ok_or_else(|| DocumentError::JsonType((&field.name).into()))
 }
 
 fn string_from_json(field: &Field, value: json::View<'_>) -> Option<SharedBytes> {
     let text = match (value.as_bool(), field.kind) {
-        (Some(true), Kind::Tag { .. }) => "true",
-        (Some(false), Kind::Tag { .. }) => "false",
+        (Some(true), FieldKind::Tag { .. }) => "true",
+        (Some(false), FieldKind::Tag { .. }) => "false",
         _ => value.as_str()?,
     };
     Some(SharedBytes::copy_of(text.as_bytes()))
@@ -147,15 +147,15 @@ fn string_from_json(field: &Field, value: json::View<'_>) -> Option<SharedBytes>
 
 fn vector_from_json(
     field: &Field,
-    space: &Space,
+    space: &VectorSpace,
     components: &[json::View<'_>],
-) -> Result<SharedBytes, Misfit> {
+) -> Result<SharedBytes, DocumentError> {
     if components.len() != space.dimensions {
-        return Err(Misfit::VectorLength(components.len(), space.dimensions));
+        return Err(DocumentError::VectorLength(components.len(), space.dimensions));
     }
     let mut bytes = Vec::with_capacity(space.vector_bytes());
     for component in components {
-        let number = component.as_f64().ok_or_else(|| Misfit::JsonType((&field.name).into()))?;
+        let number = component.as_f64().ok_or_else(|| DocumentError::JsonType((&field.name).into()))?;
         space.element.append(number, &mut bytes);
     }
     Ok(SharedBytes::copy_of(&bytes))

@@ -144,7 +144,7 @@ pub enum Error {
 
 /// Why a document is left out of an index. FT.INFO shows the text.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub(crate) enum Misfit {
+pub(crate) enum DocumentError {
     #[error("Invalid numeric value: '{0}'")]
     Number(Excerpt),
     #[error("Invalid geo string: '{0}'")]

@@ -16,7 +16,7 @@ const WORD_BYTES: usize = 6;
 const FRAGMENT_GAP: usize = 8;
 
 #[derive(Clone, Debug)]
-pub(crate) struct Markup {
+pub(crate) struct HighlightOptions {
     highlighted: TextFields,
     tags: [Vec<u8>; 2],
     summarized: TextFields,
@@ -29,7 +29,7 @@ pub(crate) struct Markup {
 
 /// The words of a query that are not negated, each with the number of its clause.
 #[derive(Default)]
-pub(crate) struct Sought<'a> {
+pub(crate) struct QueryTerms<'a> {
     language: Language,
     words: BTreeMap<&'a [u8], usize>,
     stems: BTreeMap<&'a [u8], usize>,
@@ -40,17 +40,17 @@ pub(crate) struct Sought<'a> {
 }
 
 /// A word of a text that matches a clause.
-struct Mark {
+struct WordMatch {
     bytes: Range<usize>,
     position: usize,
     clause: usize,
 }
 
-impl<'a> Sought<'a> {
-    pub(crate) fn new(root: &'a Node, language: Language) -> Sought<'a> {
-        let mut sought = Sought { language, ..Sought::default() };
-        sought.add(root);
-        sought
+impl<'a> QueryTerms<'a> {
+    pub(crate) fn new(root: &'a Node, language: Language) -> QueryTerms<'a> {
+        let mut query_terms = QueryTerms { language, ..QueryTerms::default() };
+        query_terms.add(root);
+        query_terms
     }
 
     fn add(&mut self, node: &'a Node) {
@@ -103,9 +103,9 @@ fn parse_fields(definition: &Definition, cursor: &mut Cursor<'_>) -> Result<Text
     }
 }
 
-impl Markup {
-    pub(crate) fn new(definition: &Definition) -> Markup {
-        Markup {
+impl HighlightOptions {
+    pub(crate) fn new(definition: &Definition) -> HighlightOptions {
+        HighlightOptions {
             highlighted: 0,
             tags: [b"<b>".to_vec(), b"</b>".to_vec()],
             summarized: 0,
@@ -153,13 +153,13 @@ impl Markup {
         &self,
         field: TextFields,
         text: &mut Vec<u8>,
-        sought: &Sought<'_>,
+        query_terms: &QueryTerms<'_>,
         deadline: &Deadline<'_>,
     ) -> Result<(), Error> {
         if field & (self.highlighted | self.summarized) == 0 {
             return Ok(());
         }
-        let marks = self.find(field, text, sought, deadline)?;
+        let marks = self.find(field, text, query_terms, deadline)?;
         let mut out = Vec::new();
         let tagged = |bytes, marks| {
             self.tagged(text, bytes, if field & self.highlighted == 0 { &[] } else { marks }, deadline)
@@ -187,17 +187,17 @@ impl Markup {
         &self,
         field: TextFields,
         text: &[u8],
-        sought: &Sought<'_>,
+        query_terms: &QueryTerms<'_>,
         deadline: &Deadline<'_>,
-    ) -> Result<Vec<Mark>, Error> {
+    ) -> Result<Vec<WordMatch>, Error> {
         let mut marks = Vec::new();
         let mut position = 0;
         for bytes in words::spans(text) {
-            deadline.spend(1 + sought.patterns.len() * bytes.len())?;
+            deadline.spend(1 + query_terms.patterns.len() * bytes.len())?;
             let word = words::normalized(&text[bytes.clone()]);
             if !self.stop_words.contains(&word) {
-                let clause = sought.clause_of(&word, field & self.stemmed != 0, field & sought.phonetic != 0);
-                marks.extend(clause.map(|clause| Mark { bytes, position, clause }));
+                let clause = query_terms.clause_of(&word, field & self.stemmed != 0, field & query_terms.phonetic != 0);
+                marks.extend(clause.map(|clause| WordMatch { bytes, position, clause }));
                 position += 1;
             }
         }
@@ -208,7 +208,7 @@ impl Markup {
         &self,
         text: &[u8],
         bytes: Range<usize>,
-        marks: &[Mark],
+        marks: &[WordMatch],
         deadline: &Deadline<'_>,
     ) -> Result<Vec<u8>, Error> {
         debug_assert!(marks.is_sorted_by(|a, b| a.bytes.end <= b.bytes.start && a.position < b.position));
@@ -231,14 +231,14 @@ impl Markup {
 
     /// Returns the fragments that match the most distinct clauses, in text order. Each range includes the surrounding
     /// context.
-    fn best_fragments<'m>(&self, text: &[u8], marks: &'m [Mark]) -> Vec<(Range<usize>, &'m [Mark])> {
+    fn best_fragments<'m>(&self, text: &[u8], marks: &'m [WordMatch]) -> Vec<(Range<usize>, &'m [WordMatch])> {
         let mut best = Vec::from_iter(marks.chunk_by(|a, b| b.position - a.position <= FRAGMENT_GAP));
         best.sort_by_cached_key(|marks| {
             Reverse(BTreeSet::from_iter(marks.iter().map(|mark| mark.clause)).len())
         });
         best.truncate(self.fragments);
         best.sort_by_key(|marks| marks[0].position);
-        let with_context = |(at, &marks): (usize, &&'m [Mark])| {
+        let with_context = |(at, &marks): (usize, &&'m [WordMatch])| {
             let (first, last) = (&marks[0], &marks[marks.len() - 1]);
             let others = last.position + 1 - first.position - marks.len();
             let reach = self.context_words.saturating_sub(others) / 2 * WORD_BYTES;

@@ -40,13 +40,13 @@ mod index;
 mod aggregate;
 mod vocabulary;
 
-pub use aggregate::{Aggregation, CursorOptions, Hybrid, Rounds, Rows, Table};
+pub use aggregate::{Aggregation, CursorOptions, HybridSearch, RoundPlan, Rows, Table};
 pub use arguments::Args;
 pub use definition::{Definition, KeyType};
 pub use document::{Document, Source};
 pub use error::Error;
 pub use hits::{Hit, Hits};
-pub use index::{Analysis, Index, Merges, Stored, Visibility};
+pub use index::{Analysis, Index, MergeScheduler, DocumentReader, Visibility};
 pub use node_options::NodeOptions;
 pub use request::Request;
 pub use shared::transient_bytes;

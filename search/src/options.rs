@@ -3,7 +3,7 @@
 use crate::arguments::{Args, Cursor, keyword};
 use crate::definition::Definition;
 use crate::error::Error;
-use crate::highlight::Markup;
+use crate::highlight::HighlightOptions;
 use crate::hits::Order;
 use crate::limits;
 use crate::node_options::check_limit;
@@ -14,7 +14,7 @@ use keyspace::types::number::parse_double;
 use std::collections::BTreeSet;
 
 /// An identifier in RETURN, and its name in the reply.
-pub(crate) type Returned<'a> = (&'a [u8], &'a [u8]);
+pub(crate) type ReturnField<'a> = (&'a [u8], &'a [u8]);
 
 /// The parsed options, before defaults are applied and names are resolved.
 #[derive(Default)]
@@ -23,7 +23,7 @@ pub(crate) struct Options<'a> {
     pub dialect: Option<usize>,
     pub sort_by: Option<(&'a [u8], Order)>,
     pub limit: Option<(usize, usize)>,
-    pub returned: Option<Vec<Returned<'a>>>,
+    pub returned: Option<Vec<ReturnField<'a>>>,
     pub no_content: bool,
     pub with_scores: bool,
     pub with_sort_keys: bool,
@@ -31,7 +31,7 @@ pub(crate) struct Options<'a> {
     pub explains_score: bool,
     /// FILTER, GEOFILTER and INKEYS.
     pub conditions: Vec<Node>,
-    pub markup: Option<Markup>,
+    pub markup: Option<HighlightOptions>,
     scorer: Option<&'a [u8]>,
     tanh_factor: Option<usize>,
     payload: &'a [u8],
@@ -65,8 +65,8 @@ impl<'a> Options<'a> {
         self.scorer.map_or(Ok(Scorer::Bm25Std), |name| Scorer::named(name, factor, self.payload))
     }
 
-    fn markup(&mut self, definition: &Definition) -> &mut Markup {
-        self.markup.get_or_insert_with(|| Markup::new(definition))
+    fn markup(&mut self, definition: &Definition) -> &mut HighlightOptions {
+        self.markup.get_or_insert_with(|| HighlightOptions::new(definition))
     }
 
     /// Parses one option. `position` is its argument index, for error messages.
@@ -150,7 +150,7 @@ fn parse_limit(cursor: &mut Cursor<'_>) -> Result<(usize, usize), Error> {
     }
 }
 
-fn parse_returned<'a>(cursor: &mut Cursor<'a>) -> Result<Vec<Returned<'a>>, Error> {
+fn parse_returned<'a>(cursor: &mut Cursor<'a>) -> Result<Vec<ReturnField<'a>>, Error> {
     let mut list = Cursor(cursor.list("RETURN")?);
     let mut returned = Vec::new();
     while let Some(identifier) = list.next() {

@@ -2,7 +2,7 @@
 
 use crate::expression::significant;
 use crate::hits::{Hit, Hits, SortValue};
-use crate::request::{Content, Request};
+use crate::request::{ReplyFields, Request};
 use keyspace::types::number::double_text;
 use protocol::{Reply, Resp};
 
@@ -88,7 +88,7 @@ fn write_score(hit: &Hit, reply: &mut Reply<'_>) {
     terms.iter().for_each(|term| reply.bulk(term));
 }
 
-fn write_fields(content: &Content, hit: &Hit, reply: &mut Reply<'_>) {
+fn write_fields(content: &ReplyFields, hit: &Hit, reply: &mut Reply<'_>) {
     let distances = content.distances.iter().filter_map(|(name, place)| Some((name, hit.distance(*place)?)));
     reply.map(distances.clone().count() + hit.fields.len());
     for (name, distance) in distances {

@@ -5,10 +5,10 @@ use crate::deadline::Deadline;
 use crate::definition::{Definition, KeyType, Location};
 use crate::document::Source;
 use crate::error::Error;
-use crate::highlight::{Markup, Sought};
+use crate::highlight::{HighlightOptions, QueryTerms};
 use crate::hits::{Hit, Hits, Order};
 use crate::node_options::NodeOptions;
-use crate::options::{Options, Returned};
+use crate::options::{Options, ReturnField};
 use crate::query::{self, FieldSet, Query, TextFields};
 use crate::scoring::Scorer;
 use crate::words::Language;
@@ -24,7 +24,7 @@ pub(crate) enum SortKey {
 
 /// The fields of a hit in the reply, in this order.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Content {
+pub(crate) struct ReplyFields {
     /// Each distance's name, and the index of its vector clause.
     pub distances: Vec<(Vec<u8>, usize)>,
     stored: Vec<(Vec<u8>, Location)>,
@@ -40,13 +40,13 @@ pub struct Request {
     offset: usize,
     limit: usize,
     /// `None` with NOCONTENT.
-    pub(crate) content: Option<Content>,
+    pub(crate) content: Option<ReplyFields>,
     pub(crate) scorer: Scorer,
     pub(crate) with_scores: bool,
     pub(crate) explains_score: bool,
     pub(crate) with_payloads: bool,
     payload: Option<Location>,
-    markup: Option<Markup>,
+    markup: Option<HighlightOptions>,
     pub(crate) language: Language,
     pub(crate) with_sort_keys: bool,
     /// Whether to return the sort key as a string. Redis does so when it loads the key along with all other hash
@@ -76,7 +76,7 @@ fn check_aliases(definition: &Definition, query: &Query) -> Result<(), Error> {
     Ok(())
 }
 
-impl Content {
+impl ReplyFields {
     /// Returns the TEXT fields by their names in the reply.
     fn text_fields<'a>(&'a self, definition: &'a Definition) -> BTreeMap<&'a Vec<u8>, TextFields> {
         let all = definition.fields.iter().map(|field| (&field.location.identifier, &field.location));
@@ -87,10 +87,10 @@ impl Content {
             .collect()
     }
 
-    fn everything(definition: &Definition, query: &Query, sort_key: Option<SortKey>) -> Content {
+    fn everything(definition: &Definition, query: &Query, sort_key: Option<SortKey>) -> ReplyFields {
         let aliases =
             query.similarities().enumerate().filter_map(|(place, to)| Some((to.alias.clone()?, place)));
-        let mut content = Content { distances: aliases.collect(), stored: Vec::new(), has_all: true };
+        let mut content = ReplyFields { distances: aliases.collect(), stored: Vec::new(), has_all: true };
         if let Some(SortKey::Field(place)) = sort_key {
             let field = &definition.fields[place];
             content.stored.push((field.name.clone(), field.location.clone()));
@@ -98,8 +98,8 @@ impl Content {
         content
     }
 
-    fn listed(definition: &Definition, query: &Query, returned: &[Returned<'_>]) -> Content {
-        let mut content = Content::default();
+    fn listed(definition: &Definition, query: &Query, returned: &[ReturnField<'_>]) -> ReplyFields {
+        let mut content = ReplyFields::default();
         let mut names = BTreeSet::new();
         for &(identifier, name) in returned.iter().filter(|(_, name)| names.insert(*name)) {
             if let Some(place) = distance_named(query, identifier) {
@@ -134,8 +134,8 @@ impl Request {
         let content = match options.returned.as_deref() {
             _ if options.no_content => None,
             Some([]) => None,
-            Some(returned) => Some(Content::listed(definition, &query, returned)),
-            None => Some(Content::everything(definition, &query, sort_key)),
+            Some(returned) => Some(ReplyFields::listed(definition, &query, returned)),
+            None => Some(ReplyFields::everything(definition, &query, sort_key)),
         };
         let shows_stored_sort_key = definition.key_type() == KeyType::Hash
             && content.as_ref().is_some_and(|content| content.has_all)
@@ -198,7 +198,7 @@ impl Request {
     }
 
     /// Whether the LIMIT offset is larger than the page size.
-    pub fn is_late_page(&self) -> bool {
+    pub fn is_deep_page(&self) -> bool {
         self.offset > self.limit
     }
 
@@ -207,8 +207,8 @@ impl Request {
         self.offset + self.limit
     }
 
-    /// Copies the requested fields from the key's value into `hit`. Stops early if `is_late` returns true.
-    pub fn load(&self, hit: &mut Hit, source: Source<'_>, is_late: &dyn Fn() -> bool) {
+    /// Copies the requested fields from the key's value into `hit`. Stops early if `is_timed_out` returns true.
+    pub fn load(&self, hit: &mut Hit, source: Source<'_>, is_timed_out: &dyn Fn() -> bool) {
         let value_at = |location: &Location| match source {
             Source::Hash { hash, now_ms } => {
                 Some(Some(hash.live(now_ms).get(&location.identifier)?.to_vec()))
@@ -217,11 +217,11 @@ impl Request {
         };
         hit.payload = self.payload.as_ref().filter(|_| self.with_payloads).and_then(value_at).flatten();
         let Some(content) = &self.content else { return };
-        let stored = content.stored.iter().take_while(|_| !is_late());
+        let stored = content.stored.iter().take_while(|_| !is_timed_out());
         hit.fields =
             stored.filter_map(|(name, location)| Some((name.clone(), value_at(location)?))).collect();
         match source {
-            _ if !content.has_all || is_late() => {}
+            _ if !content.has_all || is_timed_out() => {}
             Source::Hash { hash, now_ms } => {
                 let is_taken = |name: &Vec<u8>| {
                     content.stored.iter().any(|(taken, _)| taken == name)
@@ -293,23 +293,23 @@ impl Request {
         &self,
         definition: &Definition,
         page: &mut Hits,
-        is_late: &dyn Fn() -> bool,
+        is_timed_out: &dyn Fn() -> bool,
     ) -> Result<(), Error> {
         let (Some(markup), Some(content)) = (&self.markup, &self.content) else { return Ok(()) };
         let texts = content.text_fields(definition);
-        let sought = Sought::new(&self.query.filter, self.language);
-        let deadline = Deadline::new(is_late);
+        let query_terms = QueryTerms::new(&self.query.filter, self.language);
+        let deadline = Deadline::new(is_timed_out);
         for (name, value) in page.hits.iter_mut().flat_map(|hit| &mut hit.fields) {
             if let (Some(&field), Some(text)) = (texts.get(name), value) {
-                markup.apply(field, text, &sought, &deadline)?;
+                markup.apply(field, text, &query_terms, &deadline)?;
             }
         }
         Ok(())
     }
 
     /// Returns the text of FT.EXPLAIN.
-    pub fn explain(&self, definition: &Definition, is_late: &dyn Fn() -> bool) -> Result<String, Error> {
-        self.query.explain(definition, &Deadline::new(is_late))
+    pub fn explain(&self, definition: &Definition, is_timed_out: &dyn Fn() -> bool) -> Result<String, Error> {
+        self.query.explain(definition, &Deadline::new(is_timed_out))
     }
 
     pub fn sort(&self, hits: &mut [Hit]) {

@@ -25,7 +25,7 @@ pub(crate) enum Scorer {
 }
 
 /// The per-document inputs to a scorer. Word counts are multiplied by their field's weight.
-pub(crate) struct Figures<'a> {
+pub(crate) struct DocumentStats<'a> {
     /// The value of SCORE_FIELD, or SCORE.
     pub score: f64,
     pub length: f64,
@@ -102,7 +102,7 @@ impl Scorer {
 
     /// Returns a document's final score, given the combined score of its terms. Never NaN.
     #[inline]
-    pub(crate) fn total(&self, sum: f64, document: &Figures<'_>) -> f64 {
+    pub(crate) fn total(&self, sum: f64, document: &DocumentStats<'_>) -> f64 {
         let weighted = sum * document.score;
         let per = |norm: f64| if norm > 0.0 { weighted / norm / document.spread } else { 0.0 };
         let total = match self {

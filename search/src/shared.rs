@@ -14,11 +14,11 @@ pub fn transient_bytes() -> usize {
 
 /// Bytes that count as transient until this is dropped.
 #[derive(Default)]
-pub(crate) struct Transient(AtomicUsize);
+pub(crate) struct TransientMemory(AtomicUsize);
 
-impl Transient {
-    pub(crate) fn new(bytes: usize) -> Transient {
-        let transient = Transient::default();
+impl TransientMemory {
+    pub(crate) fn new(bytes: usize) -> TransientMemory {
+        let transient = TransientMemory::default();
         transient.set(bytes);
         transient
     }
@@ -29,7 +29,7 @@ impl Transient {
     }
 }
 
-impl Drop for Transient {
+impl Drop for TransientMemory {
     fn drop(&mut self) {
         if *self.0.get_mut() > 0 {
             self.set(0);
@@ -39,11 +39,11 @@ impl Drop for Transient {
 
 /// A reference-counted, copy-on-write value.
 #[derive(Default)]
-pub(crate) struct Shared<T>(Arc<(T, Transient)>);
+pub(crate) struct Shared<T>(Arc<(T, TransientMemory)>);
 
 impl<T> Shared<T> {
     pub(crate) fn new(value: T) -> Shared<T> {
-        Shared(Arc::new((value, Transient::default())))
+        Shared(Arc::new((value, TransientMemory::default())))
     }
 
     pub(crate) fn is(&self, other: &Shared<T>) -> bool {

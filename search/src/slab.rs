@@ -1,6 +1,6 @@
 //! A sparse array indexed by small IDs. Unused IDs take no memory, and clones share unmodified pages.
 
-use crate::shared::{Shared, Transient};
+use crate::shared::{Shared, TransientMemory};
 use std::ops::{Index, IndexMut};
 use triomphe::{Arc, HeaderSlice};
 
@@ -17,7 +17,7 @@ struct Page<T> {
     /// One bit per ID in use.
     used: u64,
     /// Sorted by ID. Spare capacity at the end holds default values.
-    items: Arc<HeaderSlice<Transient, [T]>>,
+    items: Arc<HeaderSlice<TransientMemory, [T]>>,
 }
 
 impl<T> Page<T> {
@@ -42,7 +42,7 @@ impl<T: Clone + Default> Page<T> {
     fn edit(&mut self, item_bytes: usize) -> &mut [T] {
         if !self.items.is_unique() {
             self.items.header.set(self.items.slice.len() * item_bytes);
-            self.items = Arc::from_header_and_iter(Transient::default(), self.items.slice.iter().cloned());
+            self.items = Arc::from_header_and_iter(TransientMemory::default(), self.items.slice.iter().cloned());
         }
         &mut Arc::get_mut(&mut self.items).expect("it has one owner").slice
     }
@@ -50,7 +50,7 @@ impl<T: Clone + Default> Page<T> {
     fn set_room(&mut self, room: usize, item_bytes: usize) {
         let old = self.edit(item_bytes);
         let items = (0..room).map(|place| old.get_mut(place).map_or_else(T::default, std::mem::take));
-        self.items = Arc::from_header_and_iter(Transient::default(), items);
+        self.items = Arc::from_header_and_iter(TransientMemory::default(), items);
     }
 }
 
@@ -159,7 +159,7 @@ impl<T: Clone + Default> Slab<T> {
             self.pages += 1;
             Page {
                 used: 0,
-                items: Arc::from_header_and_iter(Transient::default(), std::iter::once(T::default())),
+                items: Arc::from_header_and_iter(TransientMemory::default(), std::iter::once(T::default())),
             }
         })
     }

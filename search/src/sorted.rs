@@ -14,7 +14,7 @@ const LEAF_BYTES: usize = 48;
 /// An ID and its sort key, packed into 12 bytes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(C, packed(4))]
-pub(crate) struct Keyed {
+pub(crate) struct KeyedId {
     pub key: u64,
     pub id: u32,
 }
@@ -31,18 +31,18 @@ pub(crate) fn trim<T>(items: &mut Vec<T>, spare: usize) {
 
 /// **Invariant:** no leaf is empty.
 #[derive(Clone)]
-pub(crate) struct Sorted<T> {
+pub(crate) struct SortedList<T> {
     leaves: Shared<Vec<Shared<Vec<T>>>>,
     len: usize,
 }
 
-impl<T> Default for Sorted<T> {
+impl<T> Default for SortedList<T> {
     fn default() -> Self {
-        Sorted { leaves: Shared::default(), len: 0 }
+        SortedList { leaves: Shared::default(), len: 0 }
     }
 }
 
-impl<T: Copy> Sorted<T> {
+impl<T: Copy> SortedList<T> {
     pub(crate) fn len(&self) -> usize {
         self.len
     }
@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn it_is_like_a_set_and_its_clones_do_not_change() {
         let (mut sorted, mut set, mut rng) =
-            (Sorted::default(), BTreeSet::new(), fastrand::Rng::with_seed(1));
+            (SortedList::default(), BTreeSet::new(), fastrand::Rng::with_seed(1));
         for share in [90, 50, 2, 0, 70] {
             let before = (sorted.clone(), set.clone());
             for _ in 0..10_000 {

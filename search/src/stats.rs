@@ -1,6 +1,6 @@
 //! Index statistics, and the FT.INFO reply.
 
-use crate::definition::{Definition, Field, KeyType, Kind};
+use crate::definition::{Definition, Field, KeyType, FieldKind};
 use crate::reply::reply_to;
 use crate::wire::{Reader, Writer};
 use crate::words::{Language, StopWords};
@@ -221,10 +221,10 @@ fn describe_field(field: &Field) -> Item<'_> {
         ("type", Item::word(field.kind.name())),
     ];
     match &field.kind {
-        Kind::Text { weight, .. } => pairs.push(("WEIGHT", Item::Double(*weight))),
-        Kind::Tag { separator, .. } => pairs.push(("SEPARATOR", Item::Text(separator.as_slice()))),
-        Kind::Numeric | Kind::Geo => {}
-        Kind::Vector { space, hnsw } => {
+        FieldKind::Text { weight, .. } => pairs.push(("WEIGHT", Item::Double(*weight))),
+        FieldKind::Tag { separator, .. } => pairs.push(("SEPARATOR", Item::Text(separator.as_slice()))),
+        FieldKind::Numeric | FieldKind::Geo => {}
+        FieldKind::Vector { space, hnsw } => {
             let graph = if field.vamana.is_some() { "SVS-VAMANA" } else { "HNSW" };
             pairs.push(("algorithm", Item::word(if hnsw.is_some() { graph } else { "FLAT" })));
             pairs.push(("data_type", Item::word(space.element.name())));
@@ -247,10 +247,10 @@ fn describe_field(field: &Field) -> Item<'_> {
         }
     }
     let flags = [
-        ("CASESENSITIVE", matches!(field.kind, Kind::Tag { is_case_sensitive: true, .. })),
+        ("CASESENSITIVE", matches!(field.kind, FieldKind::Tag { is_case_sensitive: true, .. })),
         ("SORTABLE", field.is_sortable),
         ("UNF", field.is_unnormalized),
-        ("NOSTEM", matches!(field.kind, Kind::Text { is_stemmed: false, .. })),
+        ("NOSTEM", matches!(field.kind, FieldKind::Text { is_stemmed: false, .. })),
         ("NOINDEX", !field.is_indexed),
         ("WITHSUFFIXTRIE", field.has_suffix_trie),
         ("INDEXEMPTY", field.indexes_empty),

@@ -2,7 +2,7 @@
 
 use crate::arguments::{Args, Cursor, keyword};
 use crate::deadline::Deadline;
-use crate::definition::{Definition, Field, Kind};
+use crate::definition::{Definition, Field, FieldKind};
 use crate::error::Error;
 use crate::index::{Index, Visibility};
 use crate::options::Options;
@@ -65,7 +65,7 @@ impl TagValues {
     /// Parses the arguments after `FT.TAGVALS name`.
     pub fn parse(definition: &Definition, args: Args<'_>) -> Result<TagValues, Error> {
         match definition.field(Cursor(args).value("the field")?) {
-            Some((field, Field { kind: Kind::Tag { .. }, .. })) => Ok(TagValues { field }),
+            Some((field, Field { kind: FieldKind::Tag { .. }, .. })) => Ok(TagValues { field }),
             Some(_) => Err(Error::NoTagField),
             None => Err(Error::NoSuchField),
         }
@@ -75,7 +75,7 @@ impl TagValues {
         &self,
         index: &Index,
         is_visible: Visibility<'_>,
-        is_late: &dyn Fn() -> bool,
+        is_timed_out: &dyn Fn() -> bool,
     ) -> Result<TermCounts, Error> {
         let mut counts = TermCounts::default();
         let add = &mut |tag: &[u8], documents| counts.add((0, tag.to_vec()), documents);
@@ -84,7 +84,7 @@ impl TagValues {
             None,
             1,
             is_visible,
-            &Deadline::new(is_late),
+            &Deadline::new(is_timed_out),
             add,
         )?;
         Ok(counts)
@@ -150,9 +150,9 @@ impl SpellCheck {
         &self,
         index: &Index,
         is_visible: Visibility<'_>,
-        is_late: &dyn Fn() -> bool,
+        is_timed_out: &dyn Fn() -> bool,
     ) -> Result<TermCounts, Error> {
-        let deadline = &Deadline::new(is_late);
+        let deadline = &Deadline::new(is_timed_out);
         let mut counts = TermCounts { documents: index.len() as u64, terms: BTreeMap::new() };
         if let Some(is_visible) = is_visible {
             let add = |sum, key| deadline.spend(1).map(|()| sum + u64::from(is_visible(key)));
@@ -183,12 +183,12 @@ impl SpellCheck {
         shards: Vec<TermCounts>,
         included: &[&[u8]],
         is_excluded: &dyn Fn(&[u8]) -> bool,
-        is_late: &dyn Fn() -> bool,
+        is_timed_out: &dyn Fn() -> bool,
         out: &mut Vec<u8>,
         resp3: bool,
     ) -> Result<(), Error> {
         let mut counts = TermCounts::sum(shards);
-        let deadline = Deadline::new(is_late);
+        let deadline = Deadline::new(is_timed_out);
         let mut wrong = Vec::from_iter((0..).zip(&self.words));
         wrong.retain(|&(number, (word, ..))| {
             !counts.terms.contains_key(&(number, word.clone())) && !is_excluded(word)

@@ -1,6 +1,6 @@
 //! GROUPBY: assigns rows to groups and feeds each group's reducers.
 
-use super::reducers::{Reducer, State};
+use super::reducers::{Reducer, ReducerState};
 use super::rows::{Rows, read_row, write_value};
 use crate::deadline::Deadline;
 use crate::error::Error;
@@ -21,7 +21,7 @@ pub(super) struct Groups<'a> {
     /// Maps each group's encoded keys to its number. Groups are numbered in order of first appearance.
     numbers: HashMap<Box<[u8]>, usize, FixedState>,
     /// The reducer states of all groups: `reducers.len()` consecutive entries per group.
-    states: Vec<State>,
+    states: Vec<ReducerState>,
     /// The encoded keys of the current row.
     key: Writer,
     rng: Rng,
@@ -87,7 +87,7 @@ impl<'a> Groups<'a> {
 
     pub(super) fn into_rows(
         self,
-        convert: fn(&Reducer, State) -> Value,
+        convert: fn(&Reducer, ReducerState) -> Value,
         deadline: &Deadline<'_>,
     ) -> Result<Rows, Error> {
         let mut keys = vec![Box::default(); self.numbers.len()];

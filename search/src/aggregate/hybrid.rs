@@ -2,11 +2,11 @@
 
 use super::Aggregation;
 use super::rows::Rows;
-use super::syntax::{CursorOptions, Syntax, bare};
+use super::syntax::{CursorOptions, AggregateArgs, bare};
 use super::table::{Column, Table};
 use crate::arguments::{Args, Cursor, keyword, unsupported};
 use crate::deadline::Deadline;
-use crate::definition::{Definition, Kind};
+use crate::definition::{Definition, FieldKind};
 use crate::error::Error;
 use crate::expression::Value;
 use crate::hits::{Hit, Hits};
@@ -30,7 +30,7 @@ enum Fusion {
 }
 
 /// A parsed FT.HYBRID command.
-pub struct Hybrid {
+pub struct HybridSearch {
     /// The SEARCH and VSIM clauses, each translated into FT.SEARCH arguments.
     pub searches: [ArgVec; 2],
     pub cursor: Option<CursorOptions>,
@@ -49,10 +49,10 @@ fn expect(cursor: &mut Cursor<'_>, word: &'static str) -> Result<(), Error> {
     if cursor.flag(word) { Ok(()) } else { Err(Error::MissingArgument(word)) }
 }
 
-impl Hybrid {
+impl HybridSearch {
     /// Parses the arguments after `FT.HYBRID name`.
-    pub fn parse(definition: &Definition, args: Args<'_>) -> Result<Hybrid, Error> {
-        let mut hybrid = Hybrid {
+    pub fn parse(definition: &Definition, args: Args<'_>) -> Result<HybridSearch, Error> {
+        let mut hybrid = HybridSearch {
             searches: Default::default(),
             cursor: None,
             timeout_ms: None,
@@ -69,7 +69,7 @@ impl Hybrid {
             hybrid.parse_fusion(cursor)?;
         }
         let pipeline = [&[&b"*"[..], b"DIALECT", b"2"], cursor.0].concat();
-        let syntax = Syntax::parse(&pipeline)?;
+        let syntax = AggregateArgs::parse(&pipeline)?;
         let window = hybrid.window.to_string();
         let page = [&b"NOCONTENT"[..], b"WITHSCORES", b"LIMIT", b"0", window.as_bytes()];
         for search in &mut hybrid.searches {
@@ -87,7 +87,7 @@ impl Hybrid {
     }
 
     /// Adds `options` to both searches.
-    pub fn with_options(mut self, options: NodeOptions) -> Hybrid {
+    pub fn with_options(mut self, options: NodeOptions) -> HybridSearch {
         for word in options.to_args() {
             self.searches.iter_mut().for_each(|search| search.push(&word));
         }
@@ -121,11 +121,11 @@ impl Hybrid {
         expect(cursor, "VSIM")?;
         let name = bare(cursor.value("VSIM")?);
         let vector = cursor.value("VSIM")?;
-        let Some(Kind::Vector { space, .. }) = definition.field(name).map(|(_, field)| field.kind) else {
+        let Some(FieldKind::Vector { space, .. }) = definition.field(name).map(|(_, field)| field.kind) else {
             return Err(Error::ExpectedField("VECTOR", 0, name.into()));
         };
         self.metric = space.metric;
-        let mut similarity = Similarity { k: 10, radius: None, attributes: String::new(), filter: None };
+        let mut similarity = VsimOptions { k: 10, radius: None, attributes: String::new(), filter: None };
         let is_range = cursor.flag("RANGE");
         if is_range || cursor.flag("KNN") {
             self.parse_similarity(&mut similarity, cursor.list("VSIM")?)?;
@@ -157,7 +157,7 @@ impl Hybrid {
         Ok(())
     }
 
-    fn parse_similarity(&mut self, similarity: &mut Similarity<'_>, args: Args<'_>) -> Result<(), Error> {
+    fn parse_similarity(&mut self, similarity: &mut VsimOptions<'_>, args: Args<'_>) -> Result<(), Error> {
         let mut list = Cursor(args);
         let attributes = &mut similarity.attributes;
         while let Some(option) = list.next() {
@@ -219,8 +219,8 @@ impl Hybrid {
     }
 
     /// Ranks the hits of both searches, and returns the arguments of the aggregation that makes the result.
-    pub fn fuse(&self, pages: &[Hits; 2], is_late: &dyn Fn() -> bool) -> Result<ArgVec, Error> {
-        let deadline = &Deadline::new(is_late);
+    pub fn fuse(&self, pages: &[Hits; 2], is_timed_out: &dyn Fn() -> bool) -> Result<ArgVec, Error> {
+        let deadline = &Deadline::new(is_timed_out);
         let mut by_key = BTreeMap::new();
         for (search, page) in pages.iter().enumerate() {
             for (hit, rank) in page.hits.iter().zip(1..) {
@@ -249,8 +249,8 @@ impl Hybrid {
     }
 
     /// Returns the keys and scores of one search, for its cursor.
-    pub fn table(&self, search: usize, page: &Hits, is_late: &dyn Fn() -> bool) -> Result<Table, Error> {
-        let deadline = &Deadline::new(is_late);
+    pub fn table(&self, search: usize, page: &Hits, is_timed_out: &dyn Fn() -> bool) -> Result<Table, Error> {
+        let deadline = &Deadline::new(is_timed_out);
         let mut rows = Rows::default();
         for hit in &page.hits {
             rows.push(&[Value::Text(hit.key.clone()), Value::Number(self.score(search, hit))], deadline)?;
@@ -260,7 +260,7 @@ impl Hybrid {
 }
 
 /// The options of VSIM.
-struct Similarity<'a> {
+struct VsimOptions<'a> {
     k: usize,
     radius: Option<f64>,
     /// Query attributes, such as `$EF_RUNTIME:10;`.
@@ -268,7 +268,7 @@ struct Similarity<'a> {
     filter: Option<&'a [u8]>,
 }
 
-impl Similarity<'_> {
+impl VsimOptions<'_> {
     fn query(&self, field: &[u8], parameter: &[u8]) -> Vec<u8> {
         let escaped = |&byte: &u8| (!is_word_byte(byte)).then_some(b'\\').into_iter().chain([byte]);
         let field: Vec<u8> = field.iter().flat_map(escaped).collect();

@@ -1,14 +1,14 @@
 //! Builds the row for a matching document, using values from the index and from the key itself.
 
-use super::needs::Need;
+use super::needs::FirstUse;
 use super::rows::work;
 use super::stage::{Step, run_steps};
 use crate::deadline::Deadline;
-use crate::definition::{Definition, Kind, Location};
+use crate::definition::{Definition, FieldKind, Location};
 use crate::document::{Document, Source};
 use crate::error::Error;
 use crate::expression::{BYTES_PER_WORK, Value};
-use crate::highlight::Sought;
+use crate::highlight::QueryTerms;
 use crate::hits::SortValue;
 use crate::index::{Index, Match};
 use crate::postings::DocId;
@@ -24,7 +24,7 @@ pub(super) type KeyReader<'a> = &'a dyn Fn(&[u8], &mut dyn FnMut(Source<'_>, boo
 
 /// A column value that is available without reading the key.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum FromIndex {
+pub(super) enum IndexSource {
     Key,
     Score,
     /// The distance from the query's nth vector clause.
@@ -36,7 +36,7 @@ pub(super) enum FromIndex {
 }
 
 /// A column value that must be read from the key.
-pub(super) enum FromKey {
+pub(super) enum KeySource {
     Field {
         location: Location,
         is_numeric: bool,
@@ -50,14 +50,14 @@ pub(super) enum FromKey {
 
 pub(super) struct KeyInput {
     pub column: usize,
-    pub from: FromKey,
-    pub need: Need,
+    pub from: KeySource,
+    pub need: FirstUse,
 }
 
 /// The sources of columns.
 #[derive(Default)]
 pub(super) struct Inputs {
-    pub from_index: Vec<(usize, FromIndex)>,
+    pub from_index: Vec<(usize, IndexSource)>,
     /// Sorted by the point at which the pipeline first needs them.
     pub from_key: Vec<KeyInput>,
     /// The indexed fields that the whole pipeline reads, even if this round runs only part of the pipeline.
@@ -69,7 +69,7 @@ pub(super) struct Inputs {
 
 impl Inputs {
     /// Drops unused inputs, and records when each remaining input must be read.
-    pub(super) fn schedule(&mut self, needs: &[Option<Need>]) {
+    pub(super) fn schedule(&mut self, needs: &[Option<FirstUse>]) {
         let need_of = |column: usize| needs.get(column).copied().flatten();
         self.from_index.retain(|&(column, _)| need_of(column).is_some());
         self.from_key.retain_mut(|input| need_of(input.column).map(|need| input.need = need).is_some());
@@ -77,8 +77,8 @@ impl Inputs {
         debug_assert!(self.from_key.is_sorted_by_key(|input| input.need.step));
         for &(_, input) in &self.from_index {
             match input {
-                FromIndex::Score => self.has_score = true,
-                FromIndex::Field(place) => _ = self.fields.insert(place),
+                IndexSource::Score => self.has_score = true,
+                IndexSource::Field(place) => _ = self.fields.insert(place),
                 _ => {}
             }
         }
@@ -91,7 +91,7 @@ impl Inputs {
 }
 
 /// A matching document, with its score and vector distances.
-pub(super) struct Found {
+pub(super) struct MatchedDoc {
     pub doc: DocId,
     pub score: f64,
     pub distances: Vec<Option<f64>>,
@@ -99,10 +99,10 @@ pub(super) struct Found {
     pub is_outdated: bool,
 }
 
-impl Found {
+impl MatchedDoc {
     #[inline]
-    pub(super) fn new(found: &Match<'_>, score: f64) -> Found {
-        Found { doc: found.doc, score, distances: found.distances(), is_outdated: false }
+    pub(super) fn new(found: &Match<'_>, score: f64) -> MatchedDoc {
+        MatchedDoc { doc: found.doc, score, distances: found.distances(), is_outdated: false }
     }
 
     pub(super) fn key<'a>(&self, index: &'a Index) -> &'a [u8] {
@@ -110,25 +110,25 @@ impl Found {
     }
 }
 
-pub(super) struct Loader<'a> {
+pub(super) struct RowLoader<'a> {
     pub inputs: &'a Inputs,
     /// The steps of the first stage.
     pub steps: &'a [Step],
     pub definition: &'a Definition,
     pub index: &'a Index,
     pub request: &'a Request,
-    pub sought: Sought<'a>,
+    pub query_terms: QueryTerms<'a>,
     pub read_key: KeyReader<'a>,
     pub deadline: &'a Deadline<'a>,
 }
 
-impl Loader<'_> {
+impl RowLoader<'_> {
     /// Fills a row from a single version of the key, and runs the steps. Each input in `wanted` is read only when
     /// needed.
     ///
     /// Returns false if a FILTER drops the row, or if the key is gone or does not match any more.
     #[inline]
-    pub(super) fn fill(&self, row: &mut [Value], found: &Found, wanted: &[KeyInput]) -> Result<bool, Error> {
+    pub(super) fn fill(&self, row: &mut [Value], found: &MatchedDoc, wanted: &[KeyInput]) -> Result<bool, Error> {
         if found.is_outdated {
             return Ok(self.fill_from_key(row, found, wanted, wanted)? == ControlFlow::Break(true));
         }
@@ -148,11 +148,11 @@ impl Loader<'_> {
     }
 
     /// Reads the `next` inputs. If the key has changed, rebuilds the whole row and returns `Break` with the final
-    /// result for [`Loader::fill`].
+    /// result for [`RowLoader::fill`].
     fn fill_from_key(
         &self,
         row: &mut [Value],
-        found: &Found,
+        found: &MatchedDoc,
         next: &[KeyInput],
         wanted: &[KeyInput],
     ) -> Result<ControlFlow<bool>, Error> {
@@ -172,8 +172,8 @@ impl Loader<'_> {
         ))
     }
 
-    /// Like [`Loader::read_index`], but for a newer version of the key. Returns false if that version does not match.
-    fn read_later(&self, row: &mut [Value], found: &Found, later: Document) -> Result<bool, Error> {
+    /// Like [`RowLoader::read_index`], but for a newer version of the key. Returns false if that version does not match.
+    fn read_later(&self, row: &mut [Value], found: &MatchedDoc, later: Document) -> Result<bool, Error> {
         let key = found.key(self.index);
         let fields = &self.inputs.fields;
         self.deadline.spend(later.growth_bytes() / BYTES_PER_WORK + self.request.query.clauses)?;
@@ -184,28 +184,28 @@ impl Loader<'_> {
         let mut matches = false;
         alone.for_each_match(self.request, false, None, &|| false, &mut |again| {
             matches = true;
-            self.read_index(row, &alone, &Found::new(again, found.score)).map(ControlFlow::Break)
+            self.read_index(row, &alone, &MatchedDoc::new(again, found.score)).map(ControlFlow::Break)
         })?;
         Ok(matches)
     }
 
     #[inline]
-    fn read_index(&self, row: &mut [Value], index: &Index, found: &Found) -> Result<(), Error> {
+    fn read_index(&self, row: &mut [Value], index: &Index, found: &MatchedDoc) -> Result<(), Error> {
         let number = |number: Option<f64>| number.map_or(SortValue::Missing, SortValue::Number);
         for &(column, input) in &self.inputs.from_index {
             let value = match input {
-                FromIndex::Key => SortValue::Text(found.key(index)),
-                FromIndex::Score => SortValue::Number(found.score),
-                FromIndex::Distance(place) => number(found.distances.get(place).copied().flatten()),
-                FromIndex::Field(place) => index.sort_value(found.doc, place),
-                FromIndex::Fused(place) => {
+                IndexSource::Key => SortValue::Text(found.key(index)),
+                IndexSource::Score => SortValue::Number(found.score),
+                IndexSource::Distance(place) => number(found.distances.get(place).copied().flatten()),
+                IndexSource::Field(place) => index.sort_value(found.doc, place),
+                IndexSource::Fused(place) => {
                     number(self.inputs.fused.get(found.key(index)).and_then(|row| row[place]))
                 }
             };
             if let SortValue::Text(text) = value {
                 self.deadline.spend(text.len() / BYTES_PER_WORK)?;
             }
-            let rest = if let FromIndex::Field(place) = input { index.rest(found.doc, place) } else { None };
+            let rest = if let IndexSource::Field(place) = input { index.rest(found.doc, place) } else { None };
             match (value, &mut row[column]) {
                 // Reuse the previous row's allocation.
                 (SortValue::Text(text), Value::Text(old)) => text.clone_into(old),
@@ -223,20 +223,20 @@ impl Loader<'_> {
             |matches: &[json::View<'_>]| self.request.json_value(matches).flatten().map(Value::Text);
         for KeyInput { column, from, .. } in inputs {
             let value = match (from, source) {
-                (FromKey::Field { location, is_numeric }, _) => value_at(location, *is_numeric, source),
-                (FromKey::Matches(location), Source::Json(root)) => as_returned(&location.select(root)),
-                (FromKey::Matches(_), Source::Hash { .. }) => None,
-                (FromKey::All, Source::Json(root)) => {
+                (KeySource::Field { location, is_numeric }, _) => value_at(location, *is_numeric, source),
+                (KeySource::Matches(location), Source::Json(root)) => as_returned(&location.select(root)),
+                (KeySource::Matches(_), Source::Hash { .. }) => None,
+                (KeySource::All, Source::Json(root)) => {
                     as_returned(&[root.view()]).map(|text| Value::Map(vec![(b"$".to_vec(), text)]))
                 }
-                (FromKey::All, Source::Hash { hash, now_ms }) => {
+                (KeySource::All, Source::Hash { hash, now_ms }) => {
                     let all = hash
                         .live(now_ms)
                         .iter()
                         .map(|(name, value)| (name.to_vec(), Value::Text(value.to_vec())));
                     Some(Value::Map(all.collect()))
                 }
-                (FromKey::MatchedTerms, _) => Some(self.matched_terms(source)?),
+                (KeySource::MatchedTerms, _) => Some(self.matched_terms(source)?),
             };
             row[*column] = value.unwrap_or_default();
             self.deadline.spend(work(row[*column].items()))?;
@@ -248,12 +248,12 @@ impl Loader<'_> {
     fn matched_terms(&self, source: Source<'_>) -> Result<Value, Error> {
         let mut terms = BTreeSet::new();
         for field in self.definition.fields.iter().filter(|field| field.is_indexed) {
-            let Kind::Text { is_stemmed, .. } = field.kind else { continue };
+            let FieldKind::Text { is_stemmed, .. } = field.kind else { continue };
             let Some(Value::Text(text)) = value_at(&field.location, false, source) else { continue };
             for word in words::spans(&text).map(|bytes| words::normalized(&text[bytes])) {
                 self.deadline.spend(self.request.query.clauses)?;
                 terms.extend(
-                    self.sought
+                    self.query_terms
                         .clause_of(&word, is_stemmed, field.is_phonetic)
                         .map(|clause| (clause, word.to_vec())),
                 );

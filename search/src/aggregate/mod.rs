@@ -22,8 +22,8 @@ mod scan;
 mod planner;
 mod hybrid;
 
-pub use hybrid::Hybrid;
-pub use rounds::Rounds;
+pub use hybrid::HybridSearch;
+pub use rounds::RoundPlan;
 pub use rows::Rows;
 pub use syntax::CursorOptions;
 pub use table::Table;
@@ -35,8 +35,8 @@ use crate::error::Error;
 use crate::request::Request;
 use inputs::Inputs;
 use protocol::ArgVec;
-use stage::{Run, Stage};
-use syntax::{Round, Syntax};
+use stage::{RunningStage, Stage};
+use syntax::{Round, AggregateArgs};
 use table::Column;
 
 /// A planned FT.AGGREGATE command.
@@ -52,7 +52,7 @@ pub struct Aggregation {
     /// Set if this is one round of a two-round aggregation.
     round: Option<Round>,
     /// How to split the aggregation into two rounds, if that saves work when no cursor is used.
-    pub rounds: Option<Rounds>,
+    pub rounds: Option<RoundPlan>,
     /// Arguments that fetch only the matching keys, so that a cursor can load each page with INKEYS. This is the
     /// fallback for shards that do not support rounds. `None` if the pipeline cannot be paged that way.
     pub args_for_keys: Option<ArgVec>,
@@ -61,7 +61,7 @@ pub struct Aggregation {
 impl Aggregation {
     /// Parses the arguments after `FT.AGGREGATE name`.
     pub fn parse(definition: &Definition, args: Args<'_>) -> Result<Aggregation, Error> {
-        planner::plan(definition, Syntax::parse(args)?)
+        planner::plan(definition, AggregateArgs::parse(args)?)
     }
 
     /// Returns the search whose matches are aggregated.
@@ -84,14 +84,14 @@ impl Aggregation {
         &self,
         mut parts: Vec<Rows>,
         seed: u64,
-        is_late: &dyn Fn() -> bool,
+        is_timed_out: &dyn Fn() -> bool,
     ) -> Result<Table, Error> {
-        let deadline = &Deadline::new(is_late);
+        let deadline = &Deadline::new(is_timed_out);
         let mut rows = if let (Some(selection), 1) = (self.stages[0].selection(), parts.len()) {
             // A single shard's result is already sorted.
             parts.remove(0).skip(selection.start, deadline)?
         } else {
-            let mut run = Run::new(&self.stages[0], seed, deadline);
+            let mut run = RunningStage::new(&self.stages[0], seed, deadline);
             parts.into_iter().try_for_each(|part| run.merge(part))?;
             run.into_rows()?
         };
@@ -109,7 +109,7 @@ impl Aggregation {
         deadline: &Deadline<'_>,
     ) -> Result<Table, Error> {
         for stage in &self.stages[first..] {
-            let mut run = Run::new(stage, seed, deadline);
+            let mut run = RunningStage::new(stage, seed, deadline);
             run.total = rows.total;
             while let Some(mut row) = rows.pop(stage.width, deadline)? {
                 run.push(&mut row)?;

@@ -1,11 +1,11 @@
 //! Finds the first step that needs each column of a document.
 
-use super::stage::{End, Stage, Step};
+use super::stage::{StageEnd, Stage, Step};
 use std::collections::BTreeSet;
 
 /// The point in the pipeline at which a column is first needed. The reply counts as an extra, final stage.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Need {
+pub(super) struct FirstUse {
     pub stage: usize,
     /// The step of the first stage before which a shard reads the column. This is step 0 or a step right after a
     /// FILTER, because a second key lookup pays off only if some rows have been dropped.
@@ -13,9 +13,9 @@ pub(super) struct Need {
 }
 
 /// Returns the first use of each column, or `None` for an unused column.
-pub(super) fn of_columns(stages: &[Stage], is_in_reply: impl Fn(usize) -> bool) -> Vec<Option<Need>> {
+pub(super) fn of_columns(stages: &[Stage], is_in_reply: impl Fn(usize) -> bool) -> Vec<Option<FirstUse>> {
     let mut needs = vec![None; stages[0].width];
-    let mut now = Need::default();
+    let mut now = FirstUse::default();
     let mut note =
         |columns: &[usize], now| columns.iter().for_each(|&column| _ = needs[column].get_or_insert(now));
     for stage in stages {
@@ -30,8 +30,8 @@ pub(super) fn of_columns(stages: &[Stage], is_in_reply: impl Fn(usize) -> bool) 
             }
         }
         match &stage.end {
-            End::Select(selection) => selection.keys.iter().for_each(|key| note(&[key.column], now)),
-            End::Group(grouping) => {
+            StageEnd::Select(selection) => selection.keys.iter().for_each(|key| note(&[key.column], now)),
+            StageEnd::Group(grouping) => {
                 note(&grouping.keys, now);
                 grouping.reducers.iter().for_each(|reducer| note(reducer.columns(), now));
                 return needs;

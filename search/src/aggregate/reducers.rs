@@ -1,7 +1,7 @@
 //! The REDUCE functions. Each keeps one state per group. Shards send their states as values, which are then merged.
 
 use super::rows::{Row, work, write_value};
-use super::top::{Selection, Top};
+use super::top::{Selection, TopRows};
 use crate::expression::Value;
 use crate::wire::Writer;
 use fastrand::Rng;
@@ -26,12 +26,12 @@ pub(super) enum Reducer {
     Pick {
         columns: Vec<usize>,
         selection: Selection,
-        shape: Shape,
+        shape: PickOutput,
     },
 }
 
 /// How the picked rows are converted to the reducer's result.
-pub(super) enum Shape {
+pub(super) enum PickOutput {
     FirstValue,
     Sample,
     /// COLLECT, with the names of the first columns.
@@ -40,7 +40,7 @@ pub(super) enum Shape {
 
 /// Running statistics for a numeric reducer.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Summary {
+pub(super) struct RunningStats {
     count: f64,
     /// The sum, minimum or maximum, or the mean for STDDEV.
     value: f64,
@@ -50,12 +50,12 @@ pub(super) struct Summary {
     rest: Option<i16>,
 }
 
-pub(super) enum State {
-    Summary(Summary),
+pub(super) enum ReducerState {
+    RunningStats(RunningStats),
     Numbers(Vec<f64>),
     Set(BTreeSet<Value>),
     HyperLogLog(Vec<u8>),
-    Top(Top),
+    TopRows(TopRows),
 }
 
 impl Reducer {
@@ -77,29 +77,29 @@ impl Reducer {
         }
     }
 
-    pub(super) fn start(&self) -> State {
+    pub(super) fn start(&self) -> ReducerState {
         match self {
-            Reducer::Min(_) => State::Summary(Summary { value: f64::INFINITY, ..Summary::default() }),
-            Reducer::Max(_) => State::Summary(Summary { value: f64::NEG_INFINITY, ..Summary::default() }),
+            Reducer::Min(_) => ReducerState::RunningStats(RunningStats { value: f64::INFINITY, ..RunningStats::default() }),
+            Reducer::Max(_) => ReducerState::RunningStats(RunningStats { value: f64::NEG_INFINITY, ..RunningStats::default() }),
             Reducer::Count | Reducer::Sum(_) | Reducer::Mean(_) | Reducer::Deviation(_) => {
-                State::Summary(Summary::default())
+                ReducerState::RunningStats(RunningStats::default())
             }
-            Reducer::Quantile(..) => State::Numbers(Vec::new()),
-            Reducer::CountDistinct(_) | Reducer::List(_) => State::Set(BTreeSet::new()),
-            Reducer::EstimateDistinct(_) => State::HyperLogLog(hyperloglog::empty()),
-            Reducer::Pick { .. } => State::Top(Top::default()),
+            Reducer::Quantile(..) => ReducerState::Numbers(Vec::new()),
+            Reducer::CountDistinct(_) | Reducer::List(_) => ReducerState::Set(BTreeSet::new()),
+            Reducer::EstimateDistinct(_) => ReducerState::HyperLogLog(hyperloglog::empty()),
+            Reducer::Pick { .. } => ReducerState::TopRows(TopRows::default()),
         }
     }
 
     /// Adds a row to a group's state. Returns the work units to charge to the deadline.
     #[inline]
-    pub(super) fn add(&self, state: &mut State, row: &[Value], rng: &mut Rng) -> usize {
+    pub(super) fn add(&self, state: &mut ReducerState, row: &[Value], rng: &mut Rng) -> usize {
         use Reducer::*;
         let values = match (self, &mut *state) {
-            (Pick { columns, selection, shape }, State::Top(top)) => {
+            (Pick { columns, selection, shape }, ReducerState::TopRows(top)) => {
                 let mut picked: Row = columns.iter().map(|&column| row[column].clone()).collect();
                 let work = work(&picked);
-                let is_sample = matches!(shape, Shape::Sample);
+                let is_sample = matches!(shape, PickOutput::Sample);
                 picked.extend(is_sample.then(|| Value::Number(rng.f64())));
                 if !is_sample || picked[0].exists() {
                     top.offer(selection, picked.into());
@@ -119,29 +119,29 @@ impl Reducer {
     }
 
     #[inline]
-    fn add_value(&self, state: &mut State, value: &Value) {
+    fn add_value(&self, state: &mut ReducerState, value: &Value) {
         match state {
-            State::Summary(summary) => {
+            ReducerState::RunningStats(summary) => {
                 if let Some(number) = value.number() {
                     self.combine(
                         summary,
-                        Summary { count: 1.0, value: number, squares: 0.0, rest: value.rest() },
+                        RunningStats { count: 1.0, value: number, squares: 0.0, rest: value.rest() },
                     );
                 }
             }
-            State::Numbers(numbers) => numbers.extend(value.number()),
-            State::Set(set) if !set.contains(value) => _ = set.insert(value.clone()),
-            State::HyperLogLog(counter) => {
+            ReducerState::Numbers(numbers) => numbers.extend(value.number()),
+            ReducerState::Set(set) if !set.contains(value) => _ = set.insert(value.clone()),
+            ReducerState::HyperLogLog(counter) => {
                 let mut element = Writer::default();
                 write_value(&mut element, value);
                 let _ = hyperloglog::add(counter, &element.0, SPARSE_MAX_BYTES);
             }
-            State::Set(_) | State::Top(_) => {}
+            ReducerState::Set(_) | ReducerState::TopRows(_) => {}
         }
     }
 
     #[inline]
-    fn combine(&self, summary: &mut Summary, other: Summary) {
+    fn combine(&self, summary: &mut RunningStats, other: RunningStats) {
         let count = summary.count + other.count;
         match self {
             Reducer::Min(_) | Reducer::Max(_) => {
@@ -164,35 +164,35 @@ impl Reducer {
     }
 
     /// Returns a state as a value for [`Reducer::merge`].
-    pub(super) fn part(&self, state: State) -> Value {
+    pub(super) fn part(&self, state: ReducerState) -> Value {
         let packed =
             |numbers: &[f64]| Value::Text(numbers.iter().flat_map(|number| number.to_le_bytes()).collect());
         match state {
-            State::Summary(Summary { count, value, squares, rest: None }) => packed(&[count, value, squares]),
-            State::Summary(Summary { count, value, squares, rest: Some(rest) }) => {
+            ReducerState::RunningStats(RunningStats { count, value, squares, rest: None }) => packed(&[count, value, squares]),
+            ReducerState::RunningStats(RunningStats { count, value, squares, rest: Some(rest) }) => {
                 packed(&[count, value, squares, rest.into()])
             }
-            State::Numbers(numbers) => packed(&numbers),
-            State::Set(set) => Value::List(set.into_iter().collect()),
-            State::HyperLogLog(counter) => Value::Text(counter),
-            State::Top(top) => Value::List(top.into_sorted(self.picks().0).map(Value::List).collect()),
+            ReducerState::Numbers(numbers) => packed(&numbers),
+            ReducerState::Set(set) => Value::List(set.into_iter().collect()),
+            ReducerState::HyperLogLog(counter) => Value::Text(counter),
+            ReducerState::TopRows(top) => Value::List(top.into_sorted(self.picks().0).map(Value::List).collect()),
         }
     }
 
     /// Merges in another shard's state. Returns `None` if `part` is not a valid state for this reducer.
-    pub(super) fn merge(&self, state: &mut State, part: Value) -> Option<()> {
+    pub(super) fn merge(&self, state: &mut ReducerState, part: Value) -> Option<()> {
         match (state, part) {
-            (State::Summary(summary), Value::Text(bytes)) => {
+            (ReducerState::RunningStats(summary), Value::Text(bytes)) => {
                 let mut numbers = unpacked(&bytes);
                 let count = numbers.next()?;
                 let value = numbers.next()?;
                 let squares = numbers.next()?;
                 let rest = numbers.next().map(|rest| rest as i16);
-                self.combine(summary, Summary { count, value, squares, rest });
+                self.combine(summary, RunningStats { count, value, squares, rest });
             }
-            (State::Numbers(numbers), Value::Text(bytes)) => numbers.extend(unpacked(&bytes)),
-            (State::Set(set), Value::List(values)) => set.extend(values),
-            (State::HyperLogLog(counter), Value::Text(other)) => {
+            (ReducerState::Numbers(numbers), Value::Text(bytes)) => numbers.extend(unpacked(&bytes)),
+            (ReducerState::Set(set), Value::List(values)) => set.extend(values),
+            (ReducerState::HyperLogLog(counter), Value::Text(other)) => {
                 hyperloglog::encoding(&other)?;
                 let own = std::mem::replace(counter, other);
                 if own != hyperloglog::empty() {
@@ -201,9 +201,9 @@ impl Reducer {
                     registers.write_to(counter, SPARSE_MAX_BYTES).ok()?;
                 }
             }
-            (State::Top(top), Value::List(rows)) => {
+            (ReducerState::TopRows(top), Value::List(rows)) => {
                 let Reducer::Pick { columns, selection, shape } = self else { return None };
-                let width = columns.len() + usize::from(matches!(shape, Shape::Sample));
+                let width = columns.len() + usize::from(matches!(shape, PickOutput::Sample));
                 for row in &rows {
                     top.offer(selection, row.items().get(..width)?.into());
                 }
@@ -213,29 +213,29 @@ impl Reducer {
         Some(())
     }
 
-    pub(super) fn result(&self, state: State) -> Value {
+    pub(super) fn result(&self, state: ReducerState) -> Value {
         Value::Number(match (self, state) {
-            (Reducer::Mean(_), State::Summary(summary)) => summary.value / summary.count,
-            (Reducer::Deviation(_), State::Summary(summary)) => {
+            (Reducer::Mean(_), ReducerState::RunningStats(summary)) => summary.value / summary.count,
+            (Reducer::Deviation(_), ReducerState::RunningStats(summary)) => {
                 (summary.squares / (summary.count - 1.0).max(1.0)).sqrt()
             }
-            (_, State::Summary(summary)) => return Value::from_parts(summary.value, summary.rest),
-            (Reducer::Quantile(_, share), State::Numbers(mut numbers)) if !numbers.is_empty() => {
+            (_, ReducerState::RunningStats(summary)) => return Value::from_parts(summary.value, summary.rest),
+            (Reducer::Quantile(_, share), ReducerState::Numbers(mut numbers)) if !numbers.is_empty() => {
                 let rank = ((share * numbers.len() as f64).ceil() as usize).max(1);
                 *numbers.select_nth_unstable_by(rank - 1, f64::total_cmp).1
             }
-            (_, State::Numbers(_)) => f64::NAN,
+            (_, ReducerState::Numbers(_)) => f64::NAN,
             (Reducer::List(_), state) => return self.part(state),
-            (_, State::Set(set)) => set.len() as f64,
-            (_, State::HyperLogLog(counter)) => hyperloglog::cardinality(&counter).unwrap_or(0) as f64,
-            (_, State::Top(top)) => {
+            (_, ReducerState::Set(set)) => set.len() as f64,
+            (_, ReducerState::HyperLogLog(counter)) => hyperloglog::cardinality(&counter).unwrap_or(0) as f64,
+            (_, ReducerState::TopRows(top)) => {
                 let (selection, shape) = self.picks();
                 return shape.of(top.into_sorted(selection).skip(selection.start));
             }
         })
     }
 
-    fn picks(&self) -> (&Selection, &Shape) {
+    fn picks(&self) -> (&Selection, &PickOutput) {
         let Reducer::Pick { selection, shape, .. } = self else {
             unreachable!("no other reducer keeps rows")
         };
@@ -243,13 +243,13 @@ impl Reducer {
     }
 }
 
-impl Shape {
+impl PickOutput {
     fn of(&self, rows: impl Iterator<Item = Row>) -> Value {
         let first = |mut row: Row| row.swap_remove(0);
         match self {
-            Shape::FirstValue => rows.map(first).find(Value::exists).unwrap_or(Value::Null),
-            Shape::Sample => Value::List(rows.map(first).collect()),
-            Shape::Maps(names) => {
+            PickOutput::FirstValue => rows.map(first).find(Value::exists).unwrap_or(Value::Null),
+            PickOutput::Sample => Value::List(rows.map(first).collect()),
+            PickOutput::Maps(names) => {
                 let pairs =
                     |row| names.iter().cloned().zip(row).filter(|(_, value)| *value != Value::Missing);
                 Value::List(rows.map(|row| Value::Map(pairs(row).collect())).collect())

@@ -8,9 +8,9 @@
 //! A *reference* holds a key, its score and distances, and a fingerprint of the fields that the query read. If the
 //! fingerprint is unchanged, the key still matches, so the second round does not need to rerun the query.
 
-use super::inputs::Found;
+use super::inputs::MatchedDoc;
 use super::rows::Rows;
-use super::stage::{End, Stage};
+use super::stage::{StageEnd, Stage};
 use super::syntax::Round;
 use super::table::{Column, Table};
 use super::top::{Selection, SortKey};
@@ -24,12 +24,12 @@ use protocol::ArgVec;
 
 /// The numbers of stages that each round runs.
 #[derive(Clone, Copy)]
-pub struct Rounds {
+pub struct RoundPlan {
     selecting: usize,
     loading: usize,
 }
 
-impl Rounds {
+impl RoundPlan {
     /// Whether the rows of a cursor's second round need [`Aggregation::finish_page`].
     pub fn has_sorted_pages(self) -> bool {
         self.selecting > self.loading
@@ -55,31 +55,31 @@ impl Aggregation {
 
     /// Plans two rounds for an aggregation without a cursor. Returns `None` unless that would load fewer than half of
     /// the rows that the first stage keeps.
-    pub(super) fn plan_rounds(&self) -> Option<Rounds> {
+    pub(super) fn plan_rounds(&self) -> Option<RoundPlan> {
         let selections = self.selections();
         let stages = self.inputs.from_key.last()?.need.stage.min(selections.len());
         let left = selections[..stages]
             .iter()
             .fold(usize::MAX, |rows, own| rows.min(own.end).saturating_sub(own.start));
-        (left < selections.first()?.end / 2).then_some(Rounds { selecting: stages, loading: stages })
+        (left < selections.first()?.end / 2).then_some(RoundPlan { selecting: stages, loading: stages })
     }
 
     /// Plans two rounds for a cursor, which repeats the second round for each page. Returns `None` if the cursor must
     /// store complete rows instead: when it groups rows, limits unsorted rows, or needs every loaded column to select
     /// them.
-    pub fn plan_pages(&self) -> Option<Rounds> {
+    pub fn plan_pages(&self) -> Option<RoundPlan> {
         let loading = self.stages.len();
         let selections = self.selections();
         if self.round.is_some() || self.cursor.is_none() || selections.len() < loading {
             return None;
         }
         if self.args_for_keys.is_some() {
-            return Some(Rounds { selecting: 0, loading });
+            return Some(RoundPlan { selecting: 0, loading });
         }
         let selecting = needs::for_selection(&self.stages);
         let has_late_input = self.inputs.from_key.iter().any(|input| !selecting.contains(&input.column));
         let is_sorted = selections.iter().any(|selection| !selection.keys.is_empty());
-        (is_sorted && has_late_input).then_some(Rounds { selecting: loading, loading: 0 })
+        (is_sorted && has_late_input).then_some(RoundPlan { selecting: loading, loading: 0 })
     }
 
     /// Reduces the aggregation to one round. Rows get an extra column, which holds the reference in the first round and
@@ -87,9 +87,9 @@ impl Aggregation {
     pub(super) fn narrow(&mut self, stages: usize, round: Round) {
         let width = self.stages[0].width;
         let stages = stages.min(self.selections().len());
-        let all = |keys| End::Select(Selection::first(usize::MAX, keys));
+        let all = |keys| StageEnd::Select(Selection::first(usize::MAX, keys));
         let is_complete = stages == self.stages.len();
-        if matches!(round, Round::Select) && self.plan_pages().is_some_and(Rounds::has_sorted_pages) {
+        if matches!(round, Round::Select) && self.plan_pages().is_some_and(RoundPlan::has_sorted_pages) {
             self.drop_late_steps();
         }
         self.stages.truncate(stages);
@@ -112,7 +112,7 @@ impl Aggregation {
         self.round = Some(round);
     }
 
-    pub(super) fn reference(&self, index: &Index, found: &Found) -> Value {
+    pub(super) fn reference(&self, index: &Index, found: &MatchedDoc) -> Value {
         let mut out = Writer::default();
         let key = found.key(index);
         out.0.reserve(size_of::<u64>() + key.len());
@@ -129,14 +129,14 @@ impl Aggregation {
     }
 
     /// Decodes a reference. Returns `None` if it is malformed or its key is no longer indexed.
-    pub(super) fn resolve(&self, index: &Index, reference: &[u8]) -> Option<Found> {
+    pub(super) fn resolve(&self, index: &Index, reference: &[u8]) -> Option<MatchedDoc> {
         let mut input = Reader(reference);
         let fingerprint = input.number()?;
         let score = if self.inputs.has_score { input.double()? } else { 0.0 };
         let distances =
             self.request.query.similarities().map(|_| input.option(Reader::double)).collect::<Option<_>>()?;
         let doc = index.number_of(input.0)?;
-        Some(Found {
+        Some(MatchedDoc {
             doc,
             score,
             distances,
@@ -147,12 +147,12 @@ impl Aggregation {
     /// Runs the other stages on the results of both rounds. Returns `None` if a write between them may have changed the selection.
     pub fn finish_rounds(
         &self,
-        rounds: Rounds,
+        rounds: RoundPlan,
         [mut selected, mut loaded]: [Table; 2],
         seed: u64,
-        is_late: &dyn Fn() -> bool,
+        is_timed_out: &dyn Fn() -> bool,
     ) -> Result<Option<Table>, Error> {
-        let deadline = &Deadline::new(is_late);
+        let deadline = &Deadline::new(is_timed_out);
         let width = self.stages[0].width;
         let mut rows = Rows::default();
         let needs = needs::of_columns(&self.stages[..rounds.selecting], |_| false);

@@ -1,16 +1,16 @@
 //! Runs the first stage on the documents of one shard. It loads the columns of later stages only for the rows that it keeps.
 
 use super::Aggregation;
-use super::inputs::{Found, KeyReader, Loader};
+use super::inputs::{MatchedDoc, KeyReader, RowLoader};
 use super::rows::{Rows, work};
-use super::stage::Run;
+use super::stage::RunningStage;
 use super::syntax::Round;
-use super::top::{Selection, Top};
+use super::top::{Selection, TopRows};
 use crate::deadline::Deadline;
 use crate::definition::Definition;
 use crate::error::Error;
 use crate::expression::Value;
-use crate::highlight::Sought;
+use crate::highlight::QueryTerms;
 use crate::index::{Index, Visibility};
 use crate::postings::DocId;
 use crate::scoring::Scorer;
@@ -27,9 +27,9 @@ const GROWTH: usize = 16;
 
 struct Scan<'a> {
     aggregation: &'a Aggregation,
-    loader: Loader<'a>,
+    loader: RowLoader<'a>,
     is_visible: Visibility<'a>,
-    is_late: &'a dyn Fn() -> bool,
+    is_timed_out: &'a dyn Fn() -> bool,
     seed: u64,
 }
 
@@ -41,15 +41,15 @@ impl Aggregation {
         is_visible: Visibility<'_>,
         read_key: KeyReader<'_>,
         seed: u64,
-        is_late: &dyn Fn() -> bool,
+        is_timed_out: &dyn Fn() -> bool,
     ) -> Result<Rows, Error> {
         let Aggregation { request, inputs, .. } = self;
         let stage = &self.stages[0];
-        let deadline = &Deadline::new(is_late);
-        let sought = Sought::new(&request.query.filter, request.language);
+        let deadline = &Deadline::new(is_timed_out);
+        let query_terms = QueryTerms::new(&request.query.filter, request.language);
         let loader =
-            Loader { inputs, steps: &stage.steps, definition, index, request, sought, read_key, deadline };
-        let scan = Scan { aggregation: self, loader, is_visible, is_late, seed };
+            RowLoader { inputs, steps: &stage.steps, definition, index, request, query_terms, read_key, deadline };
+        let scan = Scan { aggregation: self, loader, is_visible, is_timed_out, seed };
         let has_late_columns = inputs.early().len() < inputs.from_key.len() || self.round.is_some();
         match (&self.round, stage.selection()) {
             (Some(Round::Load(references)), _) => scan.referenced(references),
@@ -62,32 +62,32 @@ impl Aggregation {
 }
 
 impl<'a> Scan<'a> {
-    fn start(&self) -> (Run<'a>, Vec<Value>) {
+    fn start(&self) -> (RunningStage<'a>, Vec<Value>) {
         let stage = &self.aggregation.stages[0];
-        (Run::new(stage, self.seed, self.loader.deadline), vec![Value::Missing; stage.width])
+        (RunningStage::new(stage, self.seed, self.loader.deadline), vec![Value::Missing; stage.width])
     }
 
     fn for_each_match(
         &self,
-        mut visit: impl FnMut(&Found) -> Result<ControlFlow<()>, Error>,
+        mut visit: impl FnMut(&MatchedDoc) -> Result<ControlFlow<()>, Error>,
     ) -> Result<(), Error> {
-        let Loader { index, request, inputs, .. } = &self.loader;
+        let RowLoader { index, request, inputs, .. } = &self.loader;
         let mut score_unit = 1.0;
         if inputs.has_score && request.scorer == Scorer::Bm25Norm {
             score_unit = f64::MIN_POSITIVE;
-            index.for_each_match(request, true, self.is_visible, self.is_late, &mut |found| {
+            index.for_each_match(request, true, self.is_visible, self.is_timed_out, &mut |found| {
                 score_unit = found.score().max(score_unit);
                 Ok(ControlFlow::Continue(()))
             })?;
         }
-        index.for_each_match(request, inputs.has_score, self.is_visible, self.is_late, &mut |found| {
-            visit(&Found::new(found, found.score() / score_unit))
+        index.for_each_match(request, inputs.has_score, self.is_visible, self.is_timed_out, &mut |found| {
+            visit(&MatchedDoc::new(found, found.score() / score_unit))
         })
     }
 
     /// Builds a complete row and adds it to `run`. Returns false if the document is filtered out or no longer matches.
     #[inline]
-    fn add(&self, run: &mut Run<'_>, row: &mut [Value], found: &Found) -> Result<bool, Error> {
+    fn add(&self, run: &mut RunningStage<'_>, row: &mut [Value], found: &MatchedDoc) -> Result<bool, Error> {
         if !self.loader.fill(row, found, &self.loader.inputs.from_key)? {
             return Ok(false);
         }
@@ -114,7 +114,7 @@ impl<'a> Scan<'a> {
     }
 
     fn referenced(&self, references: &[Vec<u8>]) -> Result<Rows, Error> {
-        let Loader { index, inputs, deadline, .. } = self.loader;
+        let RowLoader { index, inputs, deadline, .. } = self.loader;
         let width = self.aggregation.stages[0].width;
         let mut rows = Rows::default();
         let mut row = vec![Value::Missing; width];
@@ -159,11 +159,11 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Returns the top rows, each with its [`Found`] appended as extra columns, and the total row count.
-    fn candidates(&self, best: &Selection) -> Result<(Top, u64), Error> {
+    /// Returns the top rows, each with its [`MatchedDoc`] appended as extra columns, and the total row count.
+    fn candidates(&self, best: &Selection) -> Result<(TopRows, u64), Error> {
         let width = self.aggregation.stages[0].width;
         let early = self.loader.inputs.early();
-        let mut top = Top::default();
+        let mut top = TopRows::default();
         let mut total = 0;
         let mut row = vec![Value::Missing; width];
         self.for_each_match(|found| {
@@ -180,16 +180,16 @@ impl<'a> Scan<'a> {
     }
 }
 
-fn write_found(found: &Found) -> impl Iterator<Item = Value> {
+fn write_found(found: &MatchedDoc) -> impl Iterator<Item = Value> {
     let distances = found.distances.iter().map(|distance| distance.map_or(Value::Missing, Value::Number));
     [Value::Number(found.doc.into()), Value::Number(found.score)].into_iter().chain(distances)
 }
 
-fn read_found(values: &[Value]) -> Found {
+fn read_found(values: &[Value]) -> MatchedDoc {
     let [Value::Number(doc), Value::Number(score), ref distances @ ..] = *values else {
         unreachable!("`write_found` has made them")
     };
-    Found {
+    MatchedDoc {
         doc: doc as DocId,
         score,
         distances: distances.iter().map(Value::number).collect(),

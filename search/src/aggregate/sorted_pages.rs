@@ -29,9 +29,9 @@ impl Aggregation {
         &self,
         [mut selected, mut loaded]: [Table; 2],
         is_opening: bool,
-        is_late: &dyn Fn() -> bool,
+        is_timed_out: &dyn Fn() -> bool,
     ) -> Result<Table, Error> {
-        let deadline = &Deadline::new(is_late);
+        let deadline = &Deadline::new(is_timed_out);
         let width = self.stages[0].width;
         let mut rows = Rows::default();
         let applies = Vec::from_iter(self.stages.iter().flat_map(|stage| &stage.steps).filter_map(|step| {

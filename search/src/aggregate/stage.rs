@@ -3,7 +3,7 @@
 use super::groups::{Grouping, Groups};
 use super::reducers::Reducer;
 use super::rows::{Rows, work};
-use super::top::{Selection, Top};
+use super::top::{Selection, TopRows};
 use crate::deadline::Deadline;
 use crate::error::Error;
 use crate::expression::{Expression, Value};
@@ -15,7 +15,7 @@ pub(super) enum Step {
 }
 
 /// The final operation of a stage, which collects its rows.
-pub(super) enum End {
+pub(super) enum StageEnd {
     Group(Grouping),
     Select(Selection),
 }
@@ -24,12 +24,12 @@ pub(super) struct Stage {
     /// The number of columns in the rows that `steps` operate on.
     pub width: usize,
     pub steps: Vec<Step>,
-    pub end: End,
+    pub end: StageEnd,
 }
 
 impl Stage {
     pub(super) fn selection(&self) -> Option<&Selection> {
-        if let End::Select(selection) = &self.end { Some(selection) } else { None }
+        if let StageEnd::Select(selection) = &self.end { Some(selection) } else { None }
     }
 }
 
@@ -46,31 +46,31 @@ pub(super) fn run_steps(steps: &[Step], row: &mut [Value], deadline: &Deadline<'
     Ok(true)
 }
 
-enum Collected<'a> {
+enum StageOutput<'a> {
     Groups(Groups<'a>),
-    Sorted(&'a Selection, Top),
+    Sorted(&'a Selection, TopRows),
     Unsorted(&'a Selection, Rows),
 }
 
 /// The state of a running stage.
-pub(super) struct Run<'a> {
+pub(super) struct RunningStage<'a> {
     stage: &'a Stage,
-    collected: Collected<'a>,
+    collected: StageOutput<'a>,
     /// The total row count to report. Starts as the input's total, and decreases when FILTER drops a row.
     pub total: u64,
     deadline: &'a Deadline<'a>,
 }
 
-impl<'a> Run<'a> {
-    pub(super) fn new(stage: &'a Stage, seed: u64, deadline: &'a Deadline<'a>) -> Run<'a> {
+impl<'a> RunningStage<'a> {
+    pub(super) fn new(stage: &'a Stage, seed: u64, deadline: &'a Deadline<'a>) -> RunningStage<'a> {
         let collected = match &stage.end {
-            End::Group(grouping) => Collected::Groups(Groups::new(grouping, seed)),
-            End::Select(selection) if selection.keys.is_empty() => {
-                Collected::Unsorted(selection, Rows::default())
+            StageEnd::Group(grouping) => StageOutput::Groups(Groups::new(grouping, seed)),
+            StageEnd::Select(selection) if selection.keys.is_empty() => {
+                StageOutput::Unsorted(selection, Rows::default())
             }
-            End::Select(selection) => Collected::Sorted(selection, Top::default()),
+            StageEnd::Select(selection) => StageOutput::Sorted(selection, TopRows::default()),
         };
-        Run { stage, collected, total: 0, deadline }
+        RunningStage { stage, collected, total: 0, deadline }
     }
 
     pub(super) fn push(&mut self, row: &mut [Value]) -> Result<(), Error> {
@@ -85,42 +85,42 @@ impl<'a> Run<'a> {
     #[inline]
     pub(super) fn collect(&mut self, row: Cow<'_, [Value]>) -> Result<(), Error> {
         match &mut self.collected {
-            Collected::Groups(groups) => groups.add(&row, self.deadline),
-            Collected::Sorted(selection, top) => {
+            StageOutput::Groups(groups) => groups.add(&row, self.deadline),
+            StageOutput::Sorted(selection, top) => {
                 self.deadline.spend(work(&row)).map(|()| top.offer(selection, row))
             }
-            Collected::Unsorted(selection, rows) if rows.len < selection.end => {
+            StageOutput::Unsorted(selection, rows) if rows.len < selection.end => {
                 rows.push(&row, self.deadline)
             }
-            Collected::Unsorted(..) => Ok(()),
+            StageOutput::Unsorted(..) => Ok(()),
         }
     }
 
     /// Whether further rows change only the total.
     pub(super) fn is_full(&self) -> bool {
-        matches!(&self.collected, Collected::Unsorted(selection, rows) if rows.len == selection.end)
+        matches!(&self.collected, StageOutput::Unsorted(selection, rows) if rows.len == selection.end)
     }
 
     /// Returns a shard's partial result: its group states, or its rows up to the end of the selection.
     pub(super) fn into_part(self) -> Result<Rows, Error> {
         let mut part = Rows::default();
         match self.collected {
-            Collected::Groups(groups) => return groups.into_rows(Reducer::part, self.deadline),
-            Collected::Sorted(selection, top) => {
+            StageOutput::Groups(groups) => return groups.into_rows(Reducer::part, self.deadline),
+            StageOutput::Sorted(selection, top) => {
                 top.into_sorted(selection).try_for_each(|row| part.push(&row, self.deadline))?
             }
-            Collected::Unsorted(_, rows) => part = rows,
+            StageOutput::Unsorted(_, rows) => part = rows,
         }
         part.total = self.total;
         Ok(part)
     }
 
-    /// Adds the result of [`Run::into_part`].
+    /// Adds the result of [`RunningStage::into_part`].
     pub(super) fn merge(&mut self, mut part: Rows) -> Result<(), Error> {
         self.total = self.total.saturating_add(part.total);
         match &mut self.collected {
-            Collected::Groups(groups) => groups.merge(part, self.deadline)?,
-            Collected::Unsorted(_, rows) if rows.len == 0 => *rows = part,
+            StageOutput::Groups(groups) => groups.merge(part, self.deadline)?,
+            StageOutput::Unsorted(_, rows) if rows.len == 0 => *rows = part,
             _ => {
                 while let Some(row) = part.pop(self.stage.width, self.deadline)? {
                     self.collect(row.into())?;
@@ -133,8 +133,8 @@ impl<'a> Run<'a> {
     pub(super) fn into_rows(self) -> Result<Rows, Error> {
         let deadline = self.deadline;
         match self.collected {
-            Collected::Groups(groups) => groups.into_rows(Reducer::result, deadline),
-            Collected::Sorted(selection, _) | Collected::Unsorted(selection, _) => {
+            StageOutput::Groups(groups) => groups.into_rows(Reducer::result, deadline),
+            StageOutput::Sorted(selection, _) | StageOutput::Unsorted(selection, _) => {
                 self.into_part()?.skip(selection.start, deadline)
             }
         }

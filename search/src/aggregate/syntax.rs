@@ -10,12 +10,12 @@ pub(super) enum Clause<'a> {
     LoadAll,
     Apply { expression: &'a [u8], name: &'a [u8] },
     Filter(&'a [u8]),
-    Group(Args<'a>, Vec<Reduce<'a>>),
+    Group(Args<'a>, Vec<ReduceClause<'a>>),
     Sort(Args<'a>, Option<usize>),
     Limit { start: usize, end: usize },
 }
 
-pub(super) struct Reduce<'a> {
+pub(super) struct ReduceClause<'a> {
     pub function: &'a [u8],
     pub args: Args<'a>,
     pub name: Option<&'a [u8]>,
@@ -37,7 +37,7 @@ pub(super) enum Round {
 }
 
 #[derive(Default)]
-pub(super) struct Syntax<'a> {
+pub(super) struct AggregateArgs<'a> {
     /// The query and the options shared with FT.SEARCH.
     pub search: Vec<&'a [u8]>,
     pub clauses: Vec<Clause<'a>>,
@@ -51,10 +51,10 @@ pub(super) struct Syntax<'a> {
     pub round: Option<(usize, Round)>,
 }
 
-impl<'a> Syntax<'a> {
-    pub(super) fn parse(args: Args<'a>) -> Result<Syntax<'a>, Error> {
+impl<'a> AggregateArgs<'a> {
+    pub(super) fn parse(args: Args<'a>) -> Result<AggregateArgs<'a>, Error> {
         let mut cursor = Cursor(args);
-        let mut syntax = Syntax { search: vec![cursor.value("the query")?], ..Syntax::default() };
+        let mut syntax = AggregateArgs { search: vec![cursor.value("the query")?], ..AggregateArgs::default() };
         while let Some(option) = cursor.next() {
             let name = keyword(option);
             let position = args.len() - cursor.0.len() - 1;
@@ -132,7 +132,7 @@ fn parse_clause<'a>(name: &str, cursor: &mut Cursor<'a>) -> Result<Option<Clause
             let keys = cursor.list("GROUPBY")?;
             let mut reducers = Vec::new();
             while cursor.flag("REDUCE") {
-                reducers.push(Reduce {
+                reducers.push(ReduceClause {
                     function: cursor.value("REDUCE")?,
                     args: cursor.list("REDUCE")?,
                     name: alias(cursor)?,

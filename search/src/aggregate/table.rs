@@ -52,8 +52,8 @@ impl Table {
     }
 
     /// Moves rows from the front of this table to `page`, until the page has `len` rows.
-    pub fn fill(&mut self, page: &mut Table, len: usize, is_late: &dyn Fn() -> bool) -> Result<(), Error> {
-        let deadline = &Deadline::new(is_late);
+    pub fn fill(&mut self, page: &mut Table, len: usize, is_timed_out: &dyn Fn() -> bool) -> Result<(), Error> {
+        let deadline = &Deadline::new(is_timed_out);
         page.columns.clone_from(&self.columns);
         if page.is_empty() && self.len() <= len {
             let total = page.rows.total;
@@ -69,8 +69,8 @@ impl Table {
     }
 
     /// Removes up to `count` rows, and returns the strings in their last column.
-    pub fn take_keys(&mut self, count: usize, is_late: &dyn Fn() -> bool) -> Result<Vec<Vec<u8>>, Error> {
-        let deadline = &Deadline::new(is_late);
+    pub fn take_keys(&mut self, count: usize, is_timed_out: &dyn Fn() -> bool) -> Result<Vec<Vec<u8>>, Error> {
+        let deadline = &Deadline::new(is_timed_out);
         let mut keys = Vec::new();
         while keys.len() < count
             && let Some(mut row) = self.rows.pop(self.columns.len(), deadline)?
@@ -86,13 +86,13 @@ impl Table {
     }
 
     /// Appends the reply of FT.AGGREGATE.
-    pub fn reply(self, out: &mut Vec<u8>, resp3: bool, is_late: &dyn Fn() -> bool) -> Result<(), Error> {
+    pub fn reply(self, out: &mut Vec<u8>, resp3: bool, is_timed_out: &dyn Fn() -> bool) -> Result<(), Error> {
         let reply = &mut reply_to(out, resp3);
         let total = self.total();
         if !resp3 {
             reply.array(1 + self.len());
             reply.integer(total);
-            return self.write_rows(reply, false, is_late);
+            return self.write_rows(reply, false, is_timed_out);
         }
         reply.map(5);
         reply.simple("attributes");
@@ -101,7 +101,7 @@ impl Table {
         reply.simple("STRING");
         reply.simple("results");
         reply.array(self.len());
-        self.write_rows(reply, true, is_late)?;
+        self.write_rows(reply, true, is_timed_out)?;
         reply.simple("total_results");
         reply.integer(total);
         reply.simple("warning");
@@ -115,7 +115,7 @@ impl Table {
         elapsed_ms: f64,
         out: &mut Vec<u8>,
         resp: Resp,
-        is_late: &dyn Fn() -> bool,
+        is_timed_out: &dyn Fn() -> bool,
     ) -> Result<(), Error> {
         let reply = &mut Reply::new(out, resp);
         reply.map(4);
@@ -123,7 +123,7 @@ impl Table {
         reply.integer(self.total());
         reply.simple("results");
         reply.array(self.len());
-        self.write_rows(reply, false, is_late)?;
+        self.write_rows(reply, false, is_timed_out)?;
         reply.simple("warnings");
         reply.array(0);
         reply.simple("execution_time");
@@ -135,9 +135,9 @@ impl Table {
         mut self,
         reply: &mut Reply<'_>,
         has_labels: bool,
-        is_late: &dyn Fn() -> bool,
+        is_timed_out: &dyn Fn() -> bool,
     ) -> Result<(), Error> {
-        let deadline = &Deadline::new(is_late);
+        let deadline = &Deadline::new(is_timed_out);
         let names: BTreeSet<_> = self.columns.iter().filter_map(Column::name).collect();
         let name_bytes: usize = names.iter().map(|name| name.len()).sum();
         while let Some(row) = self.rows.pop(self.columns.len(), deadline)? {

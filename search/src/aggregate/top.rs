@@ -38,13 +38,13 @@ impl Selection {
 }
 
 #[derive(Default)]
-pub(super) struct Top {
+pub(super) struct TopRows {
     rows: Vec<Row>,
     /// The length of the sorted prefix of `rows`.
     sorted: usize,
 }
 
-impl Top {
+impl TopRows {
     /// Returns false if the row is already known to sort after the selected range.
     pub(super) fn has_room_for(&self, selection: &Selection, row: &[Value]) -> bool {
         let is_before = |last: &Row| selection.compare(row, last).is_lt();

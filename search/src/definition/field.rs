@@ -1,11 +1,11 @@
 //! A field of a schema.
 
 use super::KeyType;
-use super::vector::{self, Vamana};
+use super::vector::{self, VamanaParams};
 use crate::arguments::{Cursor, keyword};
 use crate::error::Error;
 use crate::limits;
-use crate::vector::{Hnsw, Space};
+use crate::vector::{HnswParams, VectorSpace};
 use std::sync::Arc;
 
 /// A set of TEXT fields, with a bit for each.
@@ -40,7 +40,7 @@ impl Location {
 }
 
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(crate) enum Kind {
+pub(crate) enum FieldKind {
     /// `number` counts the TEXT fields before this one.
     Text {
         number: u8,
@@ -54,19 +54,19 @@ pub(crate) enum Kind {
     Numeric,
     Geo,
     Vector {
-        space: Space,
-        hnsw: Option<Hnsw>,
+        space: VectorSpace,
+        hnsw: Option<HnswParams>,
     },
 }
 
-impl Kind {
+impl FieldKind {
     pub(crate) fn name(&self) -> &'static str {
         match self {
-            Kind::Text { .. } => "TEXT",
-            Kind::Tag { .. } => "TAG",
-            Kind::Numeric => "NUMERIC",
-            Kind::Geo => "GEO",
-            Kind::Vector { .. } => "VECTOR",
+            FieldKind::Text { .. } => "TEXT",
+            FieldKind::Tag { .. } => "TAG",
+            FieldKind::Numeric => "NUMERIC",
+            FieldKind::Geo => "GEO",
+            FieldKind::Vector { .. } => "VECTOR",
         }
     }
 }
@@ -76,7 +76,7 @@ pub(crate) struct Field {
     pub location: Location,
     /// The name in queries.
     pub name: Vec<u8>,
-    pub kind: Kind,
+    pub kind: FieldKind,
     pub is_sortable: bool,
     /// UNF: SORTBY compares the values as they are, not in lower case.
     pub is_unnormalized: bool,
@@ -87,7 +87,7 @@ pub(crate) struct Field {
     /// WITHSUFFIXTRIE. This affects only FT.INFO, because suffix queries work without a trie.
     pub has_suffix_trie: bool,
     pub is_phonetic: bool,
-    pub vamana: Option<Vamana>,
+    pub vamana: Option<VamanaParams>,
 }
 
 impl Field {
@@ -104,12 +104,12 @@ impl Field {
             "TEXT" if texts == limits::TEXT_FIELDS => {
                 return Err(Error::Limit { what: "TEXT fields", limit: limits::TEXT_FIELDS });
             }
-            "TEXT" => Kind::Text { number: texts as u8, weight: 1.0, is_stemmed: true },
+            "TEXT" => FieldKind::Text { number: texts as u8, weight: 1.0, is_stemmed: true },
             "TAG" => {
-                Kind::Tag { separator: (key_type == KeyType::Hash).then_some(b','), is_case_sensitive: false }
+                FieldKind::Tag { separator: (key_type == KeyType::Hash).then_some(b','), is_case_sensitive: false }
             }
-            "NUMERIC" => Kind::Numeric,
-            "GEO" => Kind::Geo,
+            "NUMERIC" => FieldKind::Numeric,
+            "GEO" => FieldKind::Geo,
             "VECTOR" => vector::parse(cursor).inspect(|parsed| vamana = parsed.1)?.0,
             "GEOSHAPE" => return Err(Error::Unsupported("GEOSHAPE".into())),
             _ => return Err(Error::FieldType(name.into())),
@@ -130,13 +130,13 @@ impl Field {
         while field.parse_option(cursor)? {}
         field.is_unnormalized |= field.is_sortable
             && (key_type == KeyType::Json
-                || matches!(field.kind, Kind::Numeric | Kind::Tag { is_case_sensitive: true, .. }));
+                || matches!(field.kind, FieldKind::Numeric | FieldKind::Tag { is_case_sensitive: true, .. }));
         Ok(field)
     }
 
     /// Returns this field's bit in a [`TextFields`] set, or 0 if it is not a TEXT field.
     pub(crate) fn text_bit(&self) -> TextFields {
-        if let Kind::Text { number, .. } = self.kind { 1 << number } else { 0 }
+        if let FieldKind::Text { number, .. } = self.kind { 1 << number } else { 0 }
     }
 
     /// Returns false if the next argument is not an option of this field.
@@ -144,23 +144,23 @@ impl Field {
         let mut rest = Cursor(cursor.0);
         let Some(option) = rest.next() else { return Ok(false) };
         match (keyword(option).as_str(), &mut self.kind) {
-            ("WEIGHT", Kind::Text { weight, .. }) => {
+            ("WEIGHT", FieldKind::Text { weight, .. }) => {
                 *weight = rest.number_in("weight", 0.0..=f32::MAX.into())?
             }
-            ("NOSTEM", Kind::Text { is_stemmed, .. }) => *is_stemmed = false,
-            ("PHONETIC", Kind::Text { .. }) => {
+            ("NOSTEM", FieldKind::Text { is_stemmed, .. }) => *is_stemmed = false,
+            ("PHONETIC", FieldKind::Text { .. }) => {
                 rest.one_of("PHONETIC", &["dm:en", "dm:fr", "dm:pt", "dm:es"], |name| name)?;
                 self.is_phonetic = true;
             }
-            ("SEPARATOR", Kind::Tag { separator, .. }) => match rest.value("SEPARATOR")? {
+            ("SEPARATOR", FieldKind::Tag { separator, .. }) => match rest.value("SEPARATOR")? {
                 &[byte] => *separator = Some(byte),
                 other => return Err(Error::Separator(other.into())),
             },
-            ("CASESENSITIVE", Kind::Tag { is_case_sensitive, .. }) => *is_case_sensitive = true,
-            ("WITHSUFFIXTRIE", Kind::Text { .. } | Kind::Tag { .. }) => self.has_suffix_trie = true,
-            ("INDEXEMPTY", Kind::Text { .. } | Kind::Tag { .. }) => self.indexes_empty = true,
+            ("CASESENSITIVE", FieldKind::Tag { is_case_sensitive, .. }) => *is_case_sensitive = true,
+            ("WITHSUFFIXTRIE", FieldKind::Text { .. } | FieldKind::Tag { .. }) => self.has_suffix_trie = true,
+            ("INDEXEMPTY", FieldKind::Text { .. } | FieldKind::Tag { .. }) => self.indexes_empty = true,
             ("INDEXMISSING", _) => self.indexes_missing = true,
-            (_, Kind::Vector { .. }) => return Ok(false),
+            (_, FieldKind::Vector { .. }) => return Ok(false),
             ("SORTABLE", _) => self.is_sortable = true,
             ("UNF", _) if self.is_sortable => self.is_unnormalized = true,
             ("NOINDEX", _) => self.is_indexed = false,

@@ -4,15 +4,15 @@ mod vector;
 mod field;
 mod rules;
 
-pub(crate) use field::{Field, Kind, Location, TextFields};
-pub(crate) use rules::Properties;
+pub(crate) use field::{Field, FieldKind, Location, TextFields};
+pub(crate) use rules::DocumentProperties;
 
 use crate::arguments::{Args, Cursor, keyword};
 use crate::error::Error;
 use crate::limits;
 use crate::synonyms::Synonyms;
 use crate::words::{Language, StopWords, lower_case};
-use rules::Rules;
+use rules::DocumentRules;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum KeyType {
@@ -30,7 +30,7 @@ pub struct Definition {
     /// Options that FT.INFO lists. They do not change what is stored.
     pub(crate) options: Vec<&'static str>,
     pub(crate) indexes_all: bool,
-    pub(crate) rules: Rules,
+    pub(crate) rules: DocumentRules,
     /// The default language and score for documents that do not specify their own.
     pub(crate) language: Language,
     pub(crate) score: f64,
@@ -59,7 +59,7 @@ impl Definition {
             skips_initial_scan: false,
             options: Vec::new(),
             indexes_all: false,
-            rules: Rules::default(),
+            rules: DocumentRules::default(),
             language: Language::default(),
             score: 1.0,
             stop_words: StopWords::English,
@@ -120,7 +120,7 @@ impl Definition {
             return Err(Error::NoFields);
         }
         while let Some(identifier) = cursor.next() {
-            let texts = self.fields.iter().filter(|field| matches!(field.kind, Kind::Text { .. })).count();
+            let texts = self.fields.iter().filter(|field| matches!(field.kind, FieldKind::Text { .. })).count();
             let field = Field::parse(identifier, &mut cursor, self.key_type, texts)?;
             if self.field(&field.name).is_some() {
                 return Err(Error::DuplicateField((&field.name).into()));
@@ -211,7 +211,7 @@ impl Definition {
     }
 
     pub(crate) fn stemmed_fields(&self) -> TextFields {
-        self.text_fields(|field| matches!(field.kind, Kind::Text { is_stemmed: true, .. }))
+        self.text_fields(|field| matches!(field.kind, FieldKind::Text { is_stemmed: true, .. }))
     }
 
     /// Returns the set of TEXT fields with these names, or `None` if `names` is empty.

@@ -1,6 +1,6 @@
 //! Index options that are evaluated for each document: FILTER, LANGUAGE_FIELD, SCORE_FIELD and PAYLOAD_FIELD.
 
-use super::{Definition, Field, KeyType, Kind, Location};
+use super::{Definition, Field, KeyType, FieldKind, Location};
 use crate::error::Error;
 use crate::expression::{Expression, Name, Operand, Value};
 use crate::limits;
@@ -8,7 +8,7 @@ use crate::words::Language;
 
 /// A value that the rules read.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Input {
+pub(crate) struct RuleInput {
     /// The name of a schema field, or else a hash field or JSON path.
     pub name: Vec<u8>,
     pub location: Location,
@@ -17,8 +17,8 @@ pub(crate) struct Input {
 
 /// The per-document options. `language`, `score` and `payload` are indexes into `inputs`.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Rules {
-    pub inputs: Vec<Input>,
+pub(crate) struct DocumentRules {
+    pub inputs: Vec<RuleInput>,
     pub filter: Option<Vec<u8>>,
     condition: Option<Expression>,
     pub language: Option<usize>,
@@ -26,13 +26,13 @@ pub(crate) struct Rules {
     pub payload: Option<usize>,
 }
 
-pub(crate) struct Properties {
+pub(crate) struct DocumentProperties {
     pub language: Language,
     pub score: f64,
     pub payload: Option<Vec<u8>>,
 }
 
-impl Rules {
+impl DocumentRules {
     /// Returns the index of the named input, adding the input if necessary.
     pub(super) fn input(&mut self, name: &[u8]) -> Result<usize, Error> {
         if let Some(place) = self.inputs.iter().position(|input| input.name == name) {
@@ -42,7 +42,7 @@ impl Rules {
             return Err(Error::Limit { what: "fields in FILTER", limit: limits::FIELDS });
         }
         let location = Location::parse(name, KeyType::Hash)?;
-        self.inputs.push(Input { name: name.to_vec(), location, is_numeric: false });
+        self.inputs.push(RuleInput { name: name.to_vec(), location, is_numeric: false });
         Ok(self.inputs.len() - 1)
     }
 
@@ -59,7 +59,7 @@ impl Rules {
             let field = fields.iter().find(|field| field.name == input.name);
             input.location =
                 Location::parse(field.map_or(&input.name, |field| &field.location.identifier), key_type)?;
-            input.is_numeric = field.is_some_and(|field| field.kind == Kind::Numeric);
+            input.is_numeric = field.is_some_and(|field| field.kind == FieldKind::Numeric);
         }
         Ok(())
     }
@@ -67,7 +67,7 @@ impl Rules {
 
 impl Definition {
     /// Applies the rules to the values of their inputs. Returns `None` if the filter is false, or fails.
-    pub(crate) fn properties(&self, key: &[u8], mut row: Vec<Value>) -> Option<Properties> {
+    pub(crate) fn properties(&self, key: &[u8], mut row: Vec<Value>) -> Option<DocumentProperties> {
         let rules = &self.rules;
         let text = |place: Option<usize>| match row.get(place?)? {
             Value::Text(text) => Some(text),
@@ -77,7 +77,7 @@ impl Definition {
             Value::Text(text) => Value::parse_number(text),
             _ => value.is_number().then(|| value.clone()),
         };
-        let properties = Properties {
+        let properties = DocumentProperties {
             language: text(rules.language)
                 .and_then(|name| Language::named(name).ok())
                 .unwrap_or(self.language),

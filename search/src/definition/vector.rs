@@ -1,27 +1,27 @@
 //! The parameters of a VECTOR field.
 
-use super::Kind;
+use super::FieldKind;
 use crate::arguments::{Cursor, keyword};
 use crate::error::Error;
 use crate::limits;
-use crate::vector::{Element, Hnsw, Metric, Space};
+use crate::vector::{ElementType, HnswParams, Metric, VectorSpace};
 
 const COMPRESSIONS: [&str; 7] =
     ["NO_COMPRESSION", "LVQ8", "LVQ4", "LVQ4x4", "LVQ4x8", "LeanVec4x8", "LeanVec8x8"];
 
 /// SVS-VAMANA parameters, kept for FT.INFO. The field actually uses an HNSW graph of uncompressed vectors.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(crate) struct Vamana {
+pub(crate) struct VamanaParams {
     pub max_degree: usize,
     pub compression: &'static str,
     pub training_threshold: Option<usize>,
     pub reduced_dimensions: Option<usize>,
 }
 
-pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<(Kind, Option<Vamana>), Error> {
+pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<(FieldKind, Option<VamanaParams>), Error> {
     let algorithm = cursor.one_of("the vector algorithm", &["FLAT", "HNSW", "SVS-VAMANA"], |name| name)?;
-    let mut hnsw = Hnsw::default();
-    let mut vamana = Vamana {
+    let mut hnsw = HnswParams::default();
+    let mut vamana = VamanaParams {
         max_degree: 2 * hnsw.m,
         compression: COMPRESSIONS[0],
         training_threshold: None,
@@ -33,7 +33,7 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<(Kind, Option<Vamana>), E
     let mut metric = None;
     while let Some(parameter) = cursor.next() {
         match (keyword(parameter).as_str(), algorithm) {
-            ("TYPE", _) => element = Some(cursor.one_of("TYPE", &Element::ALL, Element::name)?),
+            ("TYPE", _) => element = Some(cursor.one_of("TYPE", &ElementType::ALL, ElementType::name)?),
             ("DISTANCE_METRIC", _) => {
                 metric = Some(cursor.one_of("DISTANCE_METRIC", &Metric::ALL, Metric::name)?);
             }
@@ -66,11 +66,11 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<(Kind, Option<Vamana>), E
         }
     }
     let missing = |parameter| Error::MissingVectorParameter(algorithm, parameter);
-    let space = Space {
+    let space = VectorSpace {
         element: element.ok_or(missing("TYPE"))?,
         dimensions: dimensions.ok_or(missing("DIM"))?,
         metric: metric.ok_or(missing("DISTANCE_METRIC"))?,
     };
     let hnsw = (algorithm != "FLAT").then_some(hnsw);
-    Ok((Kind::Vector { space, hnsw }, (algorithm == "SVS-VAMANA").then_some(vamana)))
+    Ok((FieldKind::Vector { space, hnsw }, (algorithm == "SVS-VAMANA").then_some(vamana)))
 }

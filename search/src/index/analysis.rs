@@ -2,17 +2,17 @@
 //! safely and needs no lock.
 
 use super::Index;
-use super::summaries::{GAP, Head, Summary};
-use crate::definition::{Field, Kind};
-use crate::document::{Document, Raw};
-use crate::error::Misfit;
+use super::summaries::{GAP, TextHead, TextSummary};
+use crate::definition::{Field, FieldKind};
+use crate::document::{Document, RawValue};
+use crate::error::DocumentError;
 use crate::expression;
-use crate::inverted::{Form, Segment, SegmentWriter, Term};
+use crate::inverted::{WordForm, Segment, SegmentWriter, Term};
 use crate::limits;
 use crate::postings::DocId;
 use crate::query::FieldSet;
-use crate::shared::{SmallBytes, Transient};
-use crate::vector::{Space, Vector};
+use crate::shared::{SmallBytes, TransientMemory};
+use crate::vector::{VectorSpace, Vector};
 use crate::words::{self, Language, MIN_STEMMED_BYTES, lower_case};
 use keyspace::thin::SharedBytes;
 use keyspace::types::geo::Point;
@@ -29,7 +29,7 @@ pub(super) enum Value {
     /// The same strings are already indexed.
     Unchanged,
     Strings {
-        summary: Summary,
+        summary: TextSummary,
         segment: Segment,
         sort_text: Option<SmallBytes>,
     },
@@ -51,7 +51,7 @@ pub struct Analysis {
     /// The document's existing ID, or the ID that it will be assigned.
     pub(super) doc: DocId,
     /// `None` if the definition's FILTER rejects the document.
-    pub(super) content: Result<Option<Content>, Misfit>,
+    pub(super) content: Result<Option<Content>, DocumentError>,
 }
 
 impl Index {
@@ -84,33 +84,33 @@ struct Analyzer<'a> {
 }
 
 impl Analyzer<'_> {
-    fn value(&self, place: usize, raw: Raw) -> Result<Value, Misfit> {
+    fn value(&self, place: usize, raw: RawValue) -> Result<Value, DocumentError> {
         let field = &self.index.definition.fields[place];
         let strings = match raw {
-            Raw::Missing => return Ok(Value::Missing),
-            Raw::Numbers(numbers, rest) if field.kind == Kind::Numeric => {
+            RawValue::Missing => return Ok(Value::Missing),
+            RawValue::Numbers(numbers, rest) if field.kind == FieldKind::Numeric => {
                 return Ok(Value::Numbers(numbers, rest));
             }
-            Raw::Numbers(..) => return Err(Misfit::JsonType((&field.name).into())),
-            Raw::Strings(strings) if strings.is_empty() => return Ok(Value::Null),
-            Raw::Strings(strings) => strings,
+            RawValue::Numbers(..) => return Err(DocumentError::JsonType((&field.name).into())),
+            RawValue::Strings(strings) if strings.is_empty() => return Ok(Value::Null),
+            RawValue::Strings(strings) => strings,
         };
         match field.kind {
             // Numbers arrive as strings only from hashes, where a field has exactly one value.
-            Kind::Numeric => {
+            FieldKind::Numeric => {
                 let value = expression::Value::parse_number(&strings[0]);
-                let value = value.ok_or_else(|| Misfit::Number((&*strings[0]).into()))?;
+                let value = value.ok_or_else(|| DocumentError::Number((&*strings[0]).into()))?;
                 Ok(Value::Numbers(Vec::from_iter(value.number()), value.rest()))
             }
-            Kind::Geo => {
+            FieldKind::Geo => {
                 let scores =
-                    strings.iter().map(|text| geo_score(text).ok_or_else(|| Misfit::Geo((&**text).into())));
+                    strings.iter().map(|text| geo_score(text).ok_or_else(|| DocumentError::Geo((&**text).into())));
                 Ok(Value::Numbers(scores.collect::<Result<_, _>>()?, None))
             }
-            Kind::Vector { space, .. } => vectors(&space, strings),
+            FieldKind::Vector { space, .. } => vectors(&space, strings),
             _ if self.fields.is_some_and(|fields| !fields.contains(&place)) => Ok(Value::Unchanged),
-            Kind::Tag { .. } | Kind::Text { .. } => {
-                self.strings(place, &strings).ok_or_else(|| Misfit::Words((&field.name).into()))
+            FieldKind::Tag { .. } | FieldKind::Text { .. } => {
+                self.strings(place, &strings).ok_or_else(|| DocumentError::Words((&field.name).into()))
             }
         }
     }
@@ -120,7 +120,7 @@ impl Analyzer<'_> {
         let field = &self.index.definition.fields[place];
         let mut hasher = self.index.hasher.build_hasher();
         strings.iter().for_each(|text| (self.language, &**text).hash(&mut hasher));
-        let mut summary = Summary { head: Head::new(hasher.finish(), &strings[0]), ..Summary::default() };
+        let mut summary = TextSummary { head: TextHead::new(hasher.finish(), &strings[0]), ..TextSummary::default() };
         if self.index.columns[place]
             .summaries
             .head(self.doc)
@@ -130,10 +130,10 @@ impl Analyzer<'_> {
         }
         let bytes = Some(strings.iter().map(|text| text.len()).sum::<usize>())
             .filter(|&bytes| bytes <= limits::FIELD_BYTES)?;
-        let _memory = Transient::new(bytes * MEMORY_FACTOR);
+        let _memory = TransientMemory::new(bytes * MEMORY_FACTOR);
         let segment = match field.kind {
             _ if !field.is_indexed => Segment::default(),
-            Kind::Tag { separator, is_case_sensitive } => {
+            FieldKind::Tag { separator, is_case_sensitive } => {
                 self.invert_tags(&tags(field, strings, separator, is_case_sensitive))?
             }
             _ => self.invert_words(field, self.words(field, strings)?, &mut summary),
@@ -168,10 +168,10 @@ impl Analyzer<'_> {
         Some(all)
     }
 
-    fn invert_words(&self, field: &Field, mut words: Vec<(Vec<u8>, u32)>, summary: &mut Summary) -> Segment {
+    fn invert_words(&self, field: &Field, mut words: Vec<(Vec<u8>, u32)>, summary: &mut TextSummary) -> Segment {
         words.sort_unstable_by(|a, b| a.0.iter().cmp(&b.0).then(a.1.cmp(&b.1)));
         summary.words = words.len() as u32;
-        let is_stemmed = matches!(field.kind, Kind::Text { is_stemmed: true, .. });
+        let is_stemmed = matches!(field.kind, FieldKind::Text { is_stemmed: true, .. });
         let mut writer = SegmentWriter::default();
         for equal in words.chunk_by(|a, b| a.0 == b.0) {
             let text = &equal[0].0;
@@ -180,12 +180,12 @@ impl Analyzer<'_> {
             let term = writer.add_term(Term { text, language: self.language.0 });
             let stem = (is_stemmed && text.len() >= MIN_STEMMED_BYTES).then(|| self.language.stem(text));
             if let Some(stem) = stem.filter(|stem| stem != text) {
-                writer.add_form(Form::Stem(&stem).key(), term);
+                writer.add_form(WordForm::Stem(&stem).key(), term);
             }
             if field.is_phonetic
                 && let Some(sound) = words::sound(text)
             {
-                writer.add_form(Form::Sound(&sound).key(), term);
+                writer.add_form(WordForm::Sound(&sound).key(), term);
             }
         }
         writer.finish()
@@ -226,16 +226,16 @@ fn geo_score(text: &[u8]) -> Option<f64> {
     Some(Point::new(degrees(&text[..at])?, degrees(&text[at + 1..])?)?.score())
 }
 
-fn vectors(space: &Space, all: Vec<SharedBytes>) -> Result<Value, Misfit> {
+fn vectors(space: &VectorSpace, all: Vec<SharedBytes>) -> Result<Value, DocumentError> {
     let mut all = all.into_iter().map(|bytes| vector(space, bytes)).collect::<Result<Vec<_>, _>>()?;
     all.sort_unstable_by(|a, b| a.bytes[..].cmp(&b.bytes[..]));
     all.dedup_by(|a, b| *a.bytes == *b.bytes);
     Ok(Value::Vectors(all))
 }
 
-fn vector(space: &Space, bytes: SharedBytes) -> Result<Vector, Misfit> {
+fn vector(space: &VectorSpace, bytes: SharedBytes) -> Result<Vector, DocumentError> {
     if bytes.len() != space.vector_bytes() {
-        return Err(Misfit::VectorSize(bytes.len(), space.vector_bytes()));
+        return Err(DocumentError::VectorSize(bytes.len(), space.vector_bytes()));
     }
-    space.vector(bytes).ok_or(Misfit::VectorNotFinite)
+    space.vector(bytes).ok_or(DocumentError::VectorNotFinite)
 }

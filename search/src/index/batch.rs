@@ -2,7 +2,7 @@
 
 use super::Index;
 use crate::deadline::Deadline;
-use crate::doc_set::{DocSet, Union};
+use crate::doc_set::{DocSet, DocSetBuilder};
 use crate::error::Error;
 use crate::inverted::{Cursor, List, gallop};
 use crate::postings::DocId;
@@ -99,8 +99,8 @@ pub(super) struct Context<'a> {
 }
 
 impl Context<'_> {
-    pub(super) fn union(&self) -> Union {
-        Union::new(self.index.records.slab.end())
+    pub(super) fn union(&self) -> DocSetBuilder {
+        DocSetBuilder::new(self.index.records.slab.end())
     }
 
     pub(super) fn filter(&self, docs: &DocSet, test: impl Fn(DocId) -> bool) -> Result<DocSet, Error> {

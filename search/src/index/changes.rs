@@ -73,7 +73,7 @@ impl Index {
         request: &Request,
         hit: &mut Hit,
         later: &Document,
-        is_late: &dyn Fn() -> bool,
+        is_timed_out: &dyn Fn() -> bool,
     ) -> Result<bool, Error> {
         let fields = request.fields(&self.definition);
         // The SORTBY text may have been read from a version of the key between the indexed one and `later`.
@@ -83,7 +83,7 @@ impl Index {
             return Ok(true);
         }
         let alone = self.of_one(hit.key(), later.clone(), &fields);
-        let found = alone.search(request, None, &|_| Some(later.clone()), is_late)?.hits.pop();
+        let found = alone.search(request, None, &|_| Some(later.clone()), is_timed_out)?.hits.pop();
         Ok(found.map(|found| hit.update(found)).is_some())
     }
 }

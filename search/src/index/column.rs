@@ -2,15 +2,15 @@
 
 use super::analysis::Value;
 use super::records::Records;
-use super::summaries::Summaries;
-use crate::definition::{Field, Kind};
+use super::summaries::TextSummaries;
+use crate::definition::{Field, FieldKind};
 use crate::doc_set::DocSet;
 use crate::hits::SortValue;
-use crate::inverted::{Inverted, leading_bytes};
+use crate::inverted::{InvertedIndex, leading_bytes};
 use crate::postings::DocId;
 use crate::shared::{Shared, SmallBytes};
 use crate::slab::Slab;
-use crate::sorted::{Keyed, Sorted};
+use crate::sorted::{KeyedId, SortedList};
 use crate::vector::{Vector, VectorId, Vectors};
 use keyspace::types::allocated;
 use std::ops::RangeInclusive;
@@ -53,8 +53,8 @@ impl<T: Copy + Default> Values<T> {
 /// The index data for one schema field. Only the members that apply to the field's type are used.
 #[derive(Clone, Default)]
 pub(super) struct Column {
-    pub terms: Inverted,
-    pub summaries: Summaries,
+    pub terms: InvertedIndex,
+    pub summaries: TextSummaries,
     /// Totals over all entries in `summaries`.
     pub words: u64,
     distinct_terms: usize,
@@ -65,7 +65,7 @@ pub(super) struct Column {
     /// The rounding error of a document's first number, if it is a large integer. Only aggregations use this.
     pub rests: Slab<i16>,
     /// The documents sorted by number (one entry per distinct number) or by sort text, then by insertion order.
-    order: Sorted<Keyed>,
+    order: SortedList<KeyedId>,
     pub vectors: Option<Box<Vectors>>,
     pub vector_ids: Values<VectorId>,
     /// The documents without the field, if it has INDEXMISSING.
@@ -88,7 +88,7 @@ fn distinct_keys(numbers: &[f64]) -> Vec<u64> {
 impl Column {
     pub(super) fn new(field: &Field, seed: u64) -> Column {
         let vectors = match field.kind {
-            Kind::Vector { space, hnsw } => Some(Box::new(Vectors::new(space, hnsw, seed))),
+            FieldKind::Vector { space, hnsw } => Some(Box::new(Vectors::new(space, hnsw, seed))),
             _ => None,
         };
         let missing = field.indexes_missing.then(|| Shared::new(DocSet::Bitmap(Vec::new())));
@@ -168,7 +168,7 @@ impl Column {
     }
 
     fn set_ordered(&mut self, id: DocId, numbers: &[f64], text: Option<SmallBytes>, records: &Records) {
-        let is_before = |texts: &Slab<SmallBytes>, other: Keyed, key: u64| {
+        let is_before = |texts: &Slab<SmallBytes>, other: KeyedId, key: u64| {
             let rest = |doc| (texts.get(doc).map(|text| &**text), records.slab[doc].sequence);
             other.key < key || other.key == key && rest(other.id) < rest(id)
         };
@@ -180,7 +180,7 @@ impl Column {
         self.sort_texts.set(id, text);
         self.numbers.set(id, numbers);
         for key in self.keys(id) {
-            self.order.insert(Keyed { key, id }, |other| is_before(&self.sort_texts, other, key));
+            self.order.insert(KeyedId { key, id }, |other| is_before(&self.sort_texts, other, key));
         }
     }
 
@@ -196,11 +196,11 @@ impl Column {
     pub(super) fn in_range<'a>(
         &'a self,
         range: &RangeInclusive<f64>,
-    ) -> impl DoubleEndedIterator<Item = &'a [Keyed]> + use<'a> {
+    ) -> impl DoubleEndedIterator<Item = &'a [KeyedId]> + use<'a> {
         self.with_keys(ordered(*range.start()), ordered(*range.end()))
     }
 
-    fn with_keys(&self, first: u64, last: u64) -> impl DoubleEndedIterator<Item = &[Keyed]> {
+    fn with_keys(&self, first: u64, last: u64) -> impl DoubleEndedIterator<Item = &[KeyedId]> {
         self.order.between(move |item| item.key < first, move |item| item.key <= last)
     }
 
@@ -214,7 +214,7 @@ impl Column {
         let (first, last) = range
             .filter(|_| are_single)
             .map_or((0, u64::MAX), |range| (ordered(*range.start()), ordered(*range.end())));
-        let is_first = move |item: &&Keyed| are_single || ordered(self.numbers.of(item.id)[0]) == item.key;
+        let is_first = move |item: &&KeyedId| are_single || ordered(self.numbers.of(item.id)[0]) == item.key;
         self.with_keys(first, last).flatten().filter(is_first).map(|item| item.id)
     }
 

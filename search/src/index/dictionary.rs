@@ -6,7 +6,7 @@ use super::term::{FieldList, Term};
 use super::{Index, Visibility};
 use crate::deadline::Deadline;
 use crate::error::Error;
-use crate::inverted::{Form, List};
+use crate::inverted::{WordForm, List};
 use crate::query::{Dictionary, Pattern};
 
 /// The fields in which a term is looked up.
@@ -16,12 +16,12 @@ struct Field<'a> {
     column: &'a Column,
     number: Option<u8>,
     weight: f64,
-    is_asked: bool,
+    is_queried: bool,
 }
 
 impl<'a> Field<'a> {
     fn own(&self, list: List<'a>) -> FieldList<'a> {
-        FieldList { list, field: self.number, weight: self.weight, is_asked: self.is_asked }
+        FieldList { list, field: self.number, weight: self.weight, is_queried: self.is_queried }
     }
 }
 
@@ -30,16 +30,16 @@ impl<'a> Fields<'a> {
     pub(super) fn new(index: &'a Index, of: Dictionary, is_scored: bool) -> Result<Fields<'a>, Error> {
         Ok(Fields(match of {
             Dictionary::Tags(field) => {
-                vec![Field { column: index.column(field)?, number: None, weight: 1.0, is_asked: true }]
+                vec![Field { column: index.column(field)?, number: None, weight: 1.0, is_queried: true }]
             }
-            Dictionary::Words(asked) => {
+            Dictionary::Words(queried) => {
                 let all = index.text_fields().map(|text| Field {
                     column: text.column,
                     number: Some(text.number),
                     weight: text.weight,
-                    is_asked: asked >> text.number & 1 == 1,
+                    is_queried: queried >> text.number & 1 == 1,
                 });
-                all.filter(|field| field.is_asked || is_scored).collect()
+                all.filter(|field| field.is_queried || is_scored).collect()
             }
         }))
     }
@@ -54,7 +54,7 @@ impl<'a> Fields<'a> {
         Term::new(self.lists(|column| column.terms.lists(text)))
     }
 
-    pub(super) fn with_form(&self, form: &Form<'_>) -> Term<'a> {
+    pub(super) fn with_form(&self, form: &WordForm<'_>) -> Term<'a> {
         let key = form.key();
         Term { is_disjoint: false, ..Term::new(self.lists(|column| column.terms.with_form(key))) }
     }

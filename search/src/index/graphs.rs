@@ -1,7 +1,7 @@
 //! Saves and restores an index's HNSW graphs.
 
 use super::Index;
-use crate::definition::Kind;
+use crate::definition::FieldKind;
 use crate::vector::{Vectors, stable_hash};
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ impl Index {
     /// graph depends on, because the AOF may redefine the index.
     fn graphs(&self) -> impl Iterator<Item = (usize, u64, &Vectors)> {
         self.definition.fields.iter().enumerate().filter_map(|(at, field)| {
-            let Kind::Vector { space, hnsw: Some(hnsw), .. } = &field.kind else { return None };
+            let FieldKind::Vector { space, hnsw: Some(hnsw), .. } = &field.kind else { return None };
             let element = space.element.name();
             let metric = space.metric.name();
             let shape = format!("{at} {element} {metric} {} {} ", hnsw.m, hnsw.ef_construction);

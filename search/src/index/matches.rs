@@ -1,7 +1,7 @@
 //! A running search, and the documents that match it.
 
 use super::batch::Context;
-use super::plan::{Detail, Plan};
+use super::plan::{MatchDetail, Plan};
 use super::planner::Planner;
 use super::ranges::Ranges;
 use super::scores::Scores;
@@ -10,7 +10,7 @@ use crate::doc_set::DocSet;
 use crate::error::Error;
 use crate::limits;
 use crate::postings::DocId;
-use crate::query::{Node, Similarity, VectorRange};
+use crate::query::{Node, VectorClause, VectorRange};
 use crate::request::Request;
 use crate::vector::{Neighbor, Vectors};
 use std::borrow::Cow;
@@ -39,7 +39,7 @@ impl Candidates<'_> {
 }
 
 impl Index {
-    pub(super) fn vectors(&self, to: &Similarity) -> Result<&Vectors, Error> {
+    pub(super) fn vectors(&self, to: &VectorClause) -> Result<&Vectors, Error> {
         let vectors = self.column(to.field)?.vectors.as_deref();
         vectors.filter(|vectors| vectors.space() == to.space).ok_or(Error::Altered)
     }
@@ -75,7 +75,7 @@ impl<'a> Search<'a> {
     /// Runs the plan, but defers required range conditions that cover at least `wide` values.
     pub(super) fn candidates(&mut self, wide: usize) -> Result<Candidates<'a>, Error> {
         let ranges = self.plan.take_ranges(wide);
-        let detail = if self.is_scored { Detail::Scores } else { Detail::None };
+        let detail = if self.is_scored { MatchDetail::Scores } else { MatchDetail::None };
         Ok(Candidates { docs: self.plan.find(&self.cx.index.records.all, detail, self.cx)?, ranges })
     }
 

@@ -6,23 +6,23 @@ use std::sync::Arc;
 
 /// A merge preempts one that is at least this many times larger. This keeps new segments from piling up behind a long
 /// merge, while all merges together need little more memory than the largest.
-const PRECEDENCE: usize = 4;
+const PREEMPTION_FACTOR: usize = 4;
 
 /// The merges in progress. Only one instance may exist per index.
 #[derive(Default)]
-pub struct Merges {
+pub struct MergeScheduler {
     /// Each merge with its field's position. The last merge is running, and the others are suspended.
     stack: Vec<(usize, Merge)>,
     /// The field to check first for a due merge, in round-robin order.
     turn: usize,
 }
 
-impl Merges {
+impl MergeScheduler {
     /// Starts a merge if one is due, and returns whether one is running. Merges larger than `limit_bytes` are ignored.
     ///
     /// A merge needs twice the memory of its inputs, so segments are combined only up to a total of `join_bytes`.
     pub fn begin(&mut self, index: &Index, limit_bytes: usize, join_bytes: usize) -> bool {
-        let max_bytes = self.running_bytes().map_or(limit_bytes, |bytes| limit_bytes.min(bytes / PRECEDENCE));
+        let max_bytes = self.running_bytes().map_or(limit_bytes, |bytes| limit_bytes.min(bytes / PREEMPTION_FACTOR));
         let running = self.stack.iter().map(|(_, merge)| merge);
         let due = |field: usize| {
             Some((field, index.columns[field].terms.next_merge(max_bytes, join_bytes, running.clone())?))
@@ -39,7 +39,7 @@ impl Merges {
     }
 
     /// Merges about `budget` bytes, and deducts them from the budget. If the merge finishes, returns a cheap closure
-    /// that installs the result. Call it before the next [`Merges::begin`].
+    /// that installs the result. Call it before the next [`MergeScheduler::begin`].
     pub fn advance(&mut self, budget: &mut usize) -> Option<impl FnOnce(&mut Index) + use<>> {
         let (field, merge) = self.stack.pop_if(|(_, merge)| merge.advance(budget))?;
         let merged = merge.finish();
@@ -52,7 +52,7 @@ impl Merges {
 impl Index {
     /// Does all merges that are due.
     pub fn merge(&mut self) {
-        let mut merges = Merges::default();
+        let mut merges = MergeScheduler::default();
         let mut budget = usize::MAX;
         while merges.begin(self, usize::MAX, usize::MAX)
             && let Some(complete) = merges.advance(&mut budget)

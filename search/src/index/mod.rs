@@ -23,10 +23,10 @@ mod report;
 
 pub use analysis::Analysis;
 pub(crate) use matches::Match;
-pub use merges::Merges;
-pub use search::Stored;
+pub use merges::MergeScheduler;
+pub use search::DocumentReader;
 
-use crate::definition::{Definition, Kind};
+use crate::definition::{Definition, FieldKind};
 use crate::document::Document;
 use crate::hits::SortValue;
 use crate::inverted::count_terms;
@@ -96,9 +96,9 @@ impl Index {
 
     /// Does the quick part of [`Index::put`]. Requires: no document has changed since the analysis.
     pub fn apply(&mut self, key: &[u8], Analysis { doc, content }: Analysis) {
-        if let Err(misfit) = &content {
+        if let Err(error) = &content {
             self.history.failures += 1;
-            self.history.last_failure = Some((misfit.to_string().into_bytes(), key.to_vec()));
+            self.history.last_failure = Some((error.to_string().into_bytes(), key.to_vec()));
         }
         let Ok(Some(Content { values, score, payload })) = content else { return self.remove(key) };
         let length = self.weigh(|field| match values.get(field.place) {
@@ -140,7 +140,7 @@ impl Index {
     fn text_fields(&self) -> impl Iterator<Item = TextField<'_>> {
         self.definition.fields.iter().zip(&self.columns).enumerate().filter_map(|(place, (field, column))| {
             match field.kind {
-                Kind::Text { number, weight, .. } => Some(TextField { column, place, number, weight }),
+                FieldKind::Text { number, weight, .. } => Some(TextField { column, place, number, weight }),
                 _ => None,
             }
         })

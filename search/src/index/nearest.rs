@@ -14,7 +14,7 @@ impl Search<'_> {
         // Defer wide range conditions, because a graph search tests only the documents that it visits.
         let wide = vectors.graph_plan(knn.k, knn.ef_runtime).map_or(usize::MAX, |(_, few)| few);
         let candidates = self.candidates(wide)?;
-        let mut found = Nearest { search: self, knn, vectors, candidates }.find()?;
+        let mut found = KnnSearch { search: self, knn, vectors, candidates }.find()?;
         found.sort_unstable_by_key(|neighbor| neighbor.doc);
         let docs = found.iter().map(|neighbor| neighbor.doc).collect();
         self.neighbors.insert(0, found);
@@ -22,14 +22,14 @@ impl Search<'_> {
     }
 }
 
-struct Nearest<'a> {
+struct KnnSearch<'a> {
     search: &'a Search<'a>,
     knn: &'a Knn,
     vectors: &'a Vectors,
     candidates: Candidates<'a>,
 }
 
-impl Nearest<'_> {
+impl KnnSearch<'_> {
     fn find(&self) -> Result<Vec<Neighbor>, Error> {
         let mut wanted = self.knn.k;
         while let Some(ids) = self.approximate(wanted)? {
@@ -83,7 +83,7 @@ impl Nearest<'_> {
 
     /// Searches the graph for `wanted` vectors. Returns `None` if the caller should use brute force instead.
     fn approximate(&self, wanted: usize) -> Result<Option<Vec<VectorId>>, Error> {
-        let Nearest { knn, vectors, candidates, .. } = self;
+        let KnnSearch { knn, vectors, candidates, .. } = self;
         let deadline = self.search.cx.deadline;
         let Some((width, few)) = vectors.graph_plan(wanted, knn.ef_runtime).filter(|_| !knn.is_exact) else {
             return Ok(None);

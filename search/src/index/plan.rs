@@ -32,7 +32,7 @@ pub(super) enum Step<'a> {
 
 /// The information that the caller will need about each match.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Detail {
+pub(super) enum MatchDetail {
     None,
     Positions,
     Scores,
@@ -61,7 +61,7 @@ impl<'a> Plan<'a> {
             Step::All | Step::Not | Step::Optional => usize::MAX,
             Step::And | Step::Phrase | Step::Near(_) | Step::Weighted(_) => sizes.min().unwrap_or(usize::MAX),
             Step::Or | Step::Expansions => sizes.fold(0, usize::saturating_add),
-            Step::Term(term) => term.asked().map(|own| own.list.len).sum(),
+            Step::Term(term) => term.queried().map(|own| own.list.len).sum(),
             Step::Ranges(ranges) => ranges.size,
             Step::Docs(docs) => docs.len(),
         };
@@ -97,7 +97,7 @@ impl<'a> Plan<'a> {
     pub(super) fn find<'w>(
         &mut self,
         within: &'w DocSet,
-        detail: Detail,
+        detail: MatchDetail,
         cx: Context<'_>,
     ) -> Result<Cow<'w, DocSet>, Error> {
         let docs = self.run_step(within, detail, cx)?;
@@ -108,7 +108,7 @@ impl<'a> Plan<'a> {
     fn run_step<'w>(
         &mut self,
         within: &'w DocSet,
-        detail: Detail,
+        detail: MatchDetail,
         cx: Context<'_>,
     ) -> Result<Cow<'w, DocSet>, Error> {
         let docs = match &mut self.step {
@@ -116,15 +116,15 @@ impl<'a> Plan<'a> {
             Step::Weighted(_) => return self.parts[0].find(within, detail, cx),
             Step::And => return self.find_all(within, detail, cx),
             Step::Optional => {
-                if detail > Detail::None {
+                if detail > MatchDetail::None {
                     self.find_any(within, detail, cx)?;
                 }
                 return Ok(Cow::Borrowed(within));
             }
             Step::Phrase | Step::Near(_) => self.find_by_positions(within, detail, cx)?,
             Step::Or | Step::Expansions => self.find_any(within, detail, cx)?,
-            Step::Not => within.clone().difference(&*self.parts[0].find(within, Detail::None, cx)?),
-            Step::Term(term) => term.find(within, detail == Detail::Scores, cx)?,
+            Step::Not => within.clone().difference(&*self.parts[0].find(within, MatchDetail::None, cx)?),
+            Step::Term(term) => term.find(within, detail == MatchDetail::Scores, cx)?,
             Step::Ranges(ranges) => ranges.find(within, cx)?,
             Step::Docs(docs) => DocSet::clone(docs).intersection(within),
         };
@@ -135,7 +135,7 @@ impl<'a> Plan<'a> {
     fn find_all<'w>(
         &mut self,
         within: &'w DocSet,
-        detail: Detail,
+        detail: MatchDetail,
         cx: Context<'_>,
     ) -> Result<Cow<'w, DocSet>, Error> {
         let mut parts = Vec::from_iter(&mut self.parts);
@@ -151,13 +151,13 @@ impl<'a> Plan<'a> {
         Ok(docs)
     }
 
-    fn find_any(&mut self, within: &DocSet, detail: Detail, cx: Context<'_>) -> Result<DocSet, Error> {
+    fn find_any(&mut self, within: &DocSet, detail: MatchDetail, cx: Context<'_>) -> Result<DocSet, Error> {
         let mut union = cx.union();
         for part in &mut self.parts {
             let docs = part.find(within, detail, cx)?;
             cx.deadline.spend(docs.work())?;
             union.add_set(&docs);
-            if detail > Detail::None && part.is_narrower_than_its_lists() {
+            if detail > MatchDetail::None && part.is_narrower_than_its_lists() {
                 part.matches = Some(docs.into_owned().compact());
             }
         }
@@ -176,10 +176,10 @@ impl<'a> Plan<'a> {
     fn find_by_positions(
         &mut self,
         within: &DocSet,
-        detail: Detail,
+        detail: MatchDetail,
         cx: Context<'_>,
     ) -> Result<DocSet, Error> {
-        let candidates = self.find_all(within, detail.max(Detail::Positions), cx)?;
+        let candidates = self.find_all(within, detail.max(MatchDetail::Positions), cx)?;
         let words = self
             .parts
             .iter()
@@ -239,7 +239,7 @@ impl<'a> Plan<'a> {
         match &self.step {
             Step::Not => {}
             Step::Term(term) => {
-                for (own, field) in term.asked().filter_map(|own| Some((own, own.field?))) {
+                for (own, field) in term.queried().filter_map(|own| Some((own, own.field?))) {
                     batch.join(&own.list, |place, cursor| {
                         out.extend(cursor.positions().map(|position| Occurrence {
                             place: place as u16,

@@ -6,7 +6,7 @@ use super::plan::{Plan, Step};
 use super::ranges::Ranges;
 use super::term::Term;
 use crate::error::Error;
-use crate::inverted::Form;
+use crate::inverted::WordForm;
 use crate::limits;
 use crate::query::{Dictionary, Node, Pattern};
 use crate::vector::Neighbor;
@@ -82,7 +82,7 @@ impl<'a> Planner<'a, '_> {
                 return Ok(stemmed(&words_of(fields)?, word, stem));
             }
             Node::Sounds { fields, ref sound } => {
-                Step::Term(words_of(fields)?.with_form(&Form::Sound(sound)))
+                Step::Term(words_of(fields)?.with_form(&WordForm::Sound(sound)))
             }
             Node::Phrase { fields, ref words } => {
                 let fields = words_of(fields)?;
@@ -124,7 +124,7 @@ impl<'a> Planner<'a, '_> {
         fields.expand(Some(pattern), self.cx.deadline, |_, found| {
             // Skip terms that occur only in removed documents. Otherwise, the result would depend on when segments are
             // merged.
-            let is_unused = || found.asked().all(|own| own.list.docs().next().is_none());
+            let is_unused = || found.queried().all(|own| own.list.docs().next().is_none());
             if self.max_expansions.is_some_and(|max| self.expansions - before >= max || is_unused()) {
                 return Ok(());
             }
@@ -163,7 +163,7 @@ fn stemmed<'a>(fields: &Fields<'a>, word: &[u8], stem: &[u8]) -> Plan<'a> {
     let terms = [
         Some(fields.exact(word)),
         (stem != word).then(|| fields.exact(stem)),
-        Some(fields.with_form(&Form::Stem(stem))),
+        Some(fields.with_form(&WordForm::Stem(stem))),
     ];
     any_of(Step::Or, terms.into_iter().flatten().map(term).collect())
 }

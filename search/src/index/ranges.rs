@@ -5,7 +5,7 @@ use super::column::Column;
 use crate::doc_set::DocSet;
 use crate::error::Error;
 use crate::postings::DocId;
-use crate::sorted::Keyed;
+use crate::sorted::KeyedId;
 use keyspace::types::geo::{Area, Point, Shape};
 use std::ops::RangeInclusive;
 
@@ -34,7 +34,7 @@ impl<'a> Ranges<'a> {
             }
             overlaps
         });
-        let size = ranges.iter().flat_map(|range| column.in_range(range)).map(<[Keyed]>::len).sum();
+        let size = ranges.iter().flat_map(|range| column.in_range(range)).map(<[KeyedId]>::len).sum();
         Ranges { column, ranges, circle: None, size }
     }
 

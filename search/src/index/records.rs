@@ -5,7 +5,7 @@ use crate::doc_set::DocSet;
 use crate::postings::DocId;
 use crate::shared::{Shared, SmallBytes};
 use crate::slab::Slab;
-use crate::sorted::Sorted;
+use crate::sorted::SortedList;
 use protocol::{SLOT_COUNT, Slot};
 use std::hash::BuildHasher;
 
@@ -24,10 +24,10 @@ pub(super) struct Records {
     pub slab: Slab<Record>,
     pub all: Shared<DocSet>,
     /// The documents sorted by lookup code, then by key.
-    by_key: Sorted<(u32, DocId)>,
+    by_key: SortedList<(u32, DocId)>,
     pub lengths: Lengths,
     /// The documents sorted by length, then by age. The query `*` returns them in this order.
-    pub by_length: Sorted<DocId>,
+    pub by_length: SortedList<DocId>,
     /// Document scores that differ from the index's default.
     pub scores: Slab<f64>,
     pub payloads: Slab<SmallBytes>,
@@ -58,9 +58,9 @@ impl Records {
         Records {
             slab: Slab::default(),
             all: Shared::new(DocSet::Bitmap(Vec::new())),
-            by_key: Sorted::default(),
+            by_key: SortedList::default(),
             lengths: Lengths::default(),
-            by_length: Sorted::default(),
+            by_length: SortedList::default(),
             scores: Slab::default(),
             payloads: Slab::default(),
             heap_bytes: 0,
@@ -69,8 +69,8 @@ impl Records {
 
     pub(super) fn memory_bytes(&self) -> usize {
         let orders = self.by_key.memory_bytes() + self.by_length.memory_bytes();
-        let figures = self.lengths.memory_bytes() + self.scores.memory_bytes() + self.payloads.memory_bytes();
-        self.slab.memory_bytes() + self.all.memory_bytes() + orders + figures + self.heap_bytes
+        let properties = self.lengths.memory_bytes() + self.scores.memory_bytes() + self.payloads.memory_bytes();
+        self.slab.memory_bytes() + self.all.memory_bytes() + orders + properties + self.heap_bytes
     }
 
     pub(super) fn find(&self, key: &[u8]) -> Option<DocId> {

@@ -39,13 +39,13 @@ impl<'a> Plan<'a> {
         let (kind, term, parts) = self.label(cx);
         let (given, left) = self.counts.unwrap_or_default();
         cx.deadline.spend(1 + term.len())?;
-        let figures = [
+        let stats = [
             ("Size", self.size.min(cx.index.len())),
             ("Posting lists", self.lists),
             ("Candidates", given),
             ("Counter", left),
         ];
-        write_step(kind, &term, &figures, parts.len(), reply);
+        write_step(kind, &term, &stats, parts.len(), reply);
         let mut parts = Vec::from_iter(parts);
         parts.sort_by_key(|part| part.size);
         parts.into_iter().try_for_each(|part| part.write_profile(cx, reply))
@@ -53,17 +53,17 @@ impl<'a> Plan<'a> {
 }
 
 /// Writes one profile entry. The caller must then write its `parts` children.
-fn write_step(kind: &str, term: &str, figures: &[(&str, usize)], parts: usize, reply: &mut Reply<'_>) {
-    reply.map(1 + usize::from(!term.is_empty()) + figures.len() + usize::from(parts > 0));
+fn write_step(kind: &str, term: &str, stats: &[(&str, usize)], parts: usize, reply: &mut Reply<'_>) {
+    reply.map(1 + usize::from(!term.is_empty()) + stats.len() + usize::from(parts > 0));
     reply.simple("Type");
     reply.simple(kind);
     if !term.is_empty() {
         reply.simple("Term");
         reply.bulk(term.as_bytes());
     }
-    for &(name, figure) in figures {
+    for &(name, count) in stats {
         reply.simple(name);
-        reply.integer(figure as i64);
+        reply.integer(count as i64);
     }
     if parts > 0 {
         reply.simple("Child iterators");
@@ -78,11 +78,11 @@ impl Index {
         &self,
         request: &Request,
         is_visible: Visibility<'_>,
-        is_late: &dyn Fn() -> bool,
+        is_timed_out: &dyn Fn() -> bool,
         end_phase: &mut dyn FnMut(),
         reply: &mut Reply<'_>,
     ) -> Result<u64, Error> {
-        let cx = Context { index: self, deadline: &Deadline::new(is_late) };
+        let cx = Context { index: self, deadline: &Deadline::new(is_timed_out) };
         let mut search = Search::for_page(cx, request, is_visible)?;
         search.plan.start_counting();
         end_phase();
@@ -101,10 +101,10 @@ impl Search<'_> {
         let doc = DocSet::from_iter(self.cx.index.records.find(&hit.key));
         let scores = &mut Scores::new(self.cx, scorer);
         self.cx.for_each_batch(&doc, self.plan.lists, |batch| {
-            let figures = scores.figures(batch.docs[0], 1.0);
+            let stats = scores.stats(batch.docs[0], 1.0);
             let name = scorer.name();
-            let score = figures.score;
-            let length = figures.length;
+            let score = stats.score;
+            let length = stats.length;
             let mean = scores.mean_length;
             let line =
                 format!("Final {name}: document score {score:.2}, length {length}, average length {mean:.2}");

@@ -5,7 +5,7 @@ use super::plan::{Plan, Step};
 use super::term::{FieldList, Term};
 use crate::error::Error;
 use crate::postings::DocId;
-use crate::scoring::{Figures, Scorer, spread};
+use crate::scoring::{DocumentStats, Scorer, spread};
 use multiversion::multiversion;
 
 pub(super) struct Scores<'a> {
@@ -28,7 +28,7 @@ impl<'a> Scores<'a> {
         Scores { cx, scorer, mean_length, lengths, totals, seen_at, summands }
     }
 
-    /// Returns the score of each document in the batch. Requires: the plan was run with `Detail::Scores`.
+    /// Returns the score of each document in the batch. Requires: the plan was run with `MatchDetail::Scores`.
     pub(super) fn of(&mut self, plan: &Plan<'_>, batch: &Batch<'_>) -> Result<&[f64], Error> {
         let index = self.cx.index;
         let len = batch.docs.len();
@@ -42,12 +42,12 @@ impl<'a> Scores<'a> {
         totals.resize(len, 0.0);
         self.summands.drain(..).for_each(|(place, summand)| totals[place as usize] += summand);
         let mut finish = |place: usize, spread| {
-            totals[place] = self.scorer.total(totals[place], &self.figures(batch.docs[place], spread));
+            totals[place] = self.scorer.total(totals[place], &self.stats(batch.docs[place], spread));
         };
         if self.scorer.needs_spread() && plan.parts.len() > 1 {
             plan.for_each_arrangement(batch, self.cx, |place, positions| finish(place, spread(positions)))?;
         } else if *self.scorer == Scorer::Bm25Std && index.records.scores.len() == 0 {
-            let same = self.figures(batch.docs[0], 1.0);
+            let same = self.stats(batch.docs[0], 1.0);
             totals.iter_mut().for_each(|total| *total = Scorer::Bm25Std.total(*total, &same));
         } else {
             (0..len).for_each(|place| finish(place, 1.0));
@@ -62,13 +62,13 @@ impl<'a> Scores<'a> {
         self.add(part, batch).map(|()| self.summands.drain(..).map(|(_, summand)| summand).sum())
     }
 
-    pub(super) fn figures(&self, doc: DocId, spread: f64) -> Figures<'a> {
+    pub(super) fn stats(&self, doc: DocId, spread: f64) -> DocumentStats<'a> {
         let index = self.cx.index;
         let records = &self.cx.index.records;
         let frequencies = index.text_fields().filter_map(|field| {
             Some(field.weight * f64::from(field.column.summaries.get(doc)?.max_frequency))
         });
-        Figures {
+        DocumentStats {
             score: records.scores.get(doc).copied().unwrap_or(index.definition.score),
             length: records.lengths.get(doc),
             max_frequency: frequencies.fold(0.0, f64::max),

@@ -4,12 +4,12 @@ use super::batch::Context;
 use super::matches::{Candidates, Match, Search};
 use super::plan::Step;
 use super::summaries::START_BYTES;
-use super::top::Top;
+use super::top::TopN;
 use super::{Index, Visibility};
 use crate::deadline::Deadline;
-use crate::definition::Kind;
+use crate::definition::FieldKind;
 use crate::doc_set::DocSet;
-use crate::document::{Document, Raw};
+use crate::document::{Document, RawValue};
 use crate::error::Error;
 use crate::hits::{Hit, Hits, Order, Rank, SortValue};
 use crate::limits;
@@ -26,21 +26,21 @@ const RANK_COST: usize = 4;
 const READ_WORK: usize = 64;
 
 /// Reads a key. SORTBY needs that for strings that are not SORTABLE.
-pub type Stored<'a> = &'a dyn Fn(&[u8]) -> Option<Document>;
+pub type DocumentReader<'a> = &'a dyn Fn(&[u8]) -> Option<Document>;
 
 impl Index {
     /// Returns the hits that [`Request::page`] needs: the top hits up to the end of the page, or all KNN results.
     ///
-    /// Invisible documents are neither returned nor counted. `is_late` is polled periodically, and aborts the search if
+    /// Invisible documents are neither returned nor counted. `is_timed_out` is polled periodically, and aborts the search if
     /// it returns true.
     pub fn search(
         &self,
         request: &Request,
         is_visible: Visibility<'_>,
-        stored: Stored<'_>,
-        is_late: &dyn Fn() -> bool,
+        stored: DocumentReader<'_>,
+        is_timed_out: &dyn Fn() -> bool,
     ) -> Result<Hits, Error> {
-        let cx = Context { index: self, deadline: &Deadline::new(is_late) };
+        let cx = Context { index: self, deadline: &Deadline::new(is_timed_out) };
         let mut search = Search::for_page(cx, request, is_visible)?;
         let mut hits = search.run(stored)?;
         if request.explains_score {
@@ -55,10 +55,10 @@ impl Index {
         request: &Request,
         wants_scores: bool,
         is_visible: Visibility<'_>,
-        is_late: &dyn Fn() -> bool,
+        is_timed_out: &dyn Fn() -> bool,
         visit: &mut dyn FnMut(&Match<'_>) -> Result<ControlFlow<()>, Error>,
     ) -> Result<(), Error> {
-        let cx = Context { index: self, deadline: &Deadline::new(is_late) };
+        let cx = Context { index: self, deadline: &Deadline::new(is_timed_out) };
         let mut search = Search::new(cx, request, wants_scores, is_visible)?;
         // `Err(None)` means that the visitor stopped early.
         let mut visit = |found: Match<'_>| {
@@ -90,13 +90,13 @@ impl<'a> Search<'a> {
         Search::new(cx, request, wants_scores, is_visible)
     }
 
-    pub(super) fn run(&mut self, stored: Stored<'_>) -> Result<Hits, Error> {
+    pub(super) fn run(&mut self, stored: DocumentReader<'_>) -> Result<Hits, Error> {
         let Some(knn) = &self.request.query.knn else { return self.best(stored) };
         let docs = self.nearest(knn)?;
         Ok(Hits { total: docs.len() as u64, ..self.first(&docs, docs.len(), stored)? })
     }
 
-    fn best(&mut self, stored: Stored<'_>) -> Result<Hits, Error> {
+    fn best(&mut self, stored: DocumentReader<'_>) -> Result<Hits, Error> {
         let index = self.cx.index;
         let len = self.request.page_end();
         let sort_range = self.sort_field().and_then(|field| {
@@ -164,7 +164,7 @@ impl<'a> Search<'a> {
 
     /// Returns the first `len` matches, and the greatest score of all.
     fn top(&self, docs: &DocSet, len: usize, order: Order) -> Result<(Vec<Match<'_>>, f64), Error> {
-        let mut top = Top::new(len, |a: &Match<'_>, b: &Match<'_>| {
+        let mut top = TopN::new(len, |a: &Match<'_>, b: &Match<'_>| {
             // The score decides most comparisons without a document lookup.
             let by_score =
                 if order == Order::Score { b.score().total_cmp(&a.score()) } else { Ordering::Equal };
@@ -176,7 +176,7 @@ impl<'a> Search<'a> {
             if found.score() >= min_score {
                 top.offer(found);
                 max_score = found.score().max(max_score);
-                min_score = top.bar().filter(|_| order == Order::Score).map_or(0.0, Match::score);
+                min_score = top.cutoff().filter(|_| order == Order::Score).map_or(0.0, Match::score);
             }
             Ok::<_, Error>(())
         })?;
@@ -184,11 +184,11 @@ impl<'a> Search<'a> {
     }
 
     /// Returns the hits of the first `len` matches.
-    fn first(&self, docs: &DocSet, len: usize, stored: Stored<'_>) -> Result<Hits, Error> {
+    fn first(&self, docs: &DocSet, len: usize, stored: DocumentReader<'_>) -> Result<Hits, Error> {
         let (top, max_score) = self.top(docs, len, self.request.order)?;
         let has_starts = |&field: &usize| {
             let field = &self.cx.index.definition.fields[field];
-            matches!(field.kind, Kind::Text { .. } | Kind::Tag { .. }) && !field.is_sortable
+            matches!(field.kind, FieldKind::Text { .. } | FieldKind::Tag { .. }) && !field.is_sortable
         };
         let hits = match self.sort_field().filter(has_starts) {
             Some(field) => self.by_stored_text(docs, &top, field, stored)?,
@@ -208,17 +208,17 @@ impl<'a> Search<'a> {
         docs: &DocSet,
         first: &[Match<'_>],
         field: usize,
-        stored: Stored<'_>,
+        stored: DocumentReader<'_>,
     ) -> Result<Vec<Hit>, Error> {
         let (Some(last), order) = (first.last().map(Match::rank), self.request.order) else {
             return Ok(Vec::new());
         };
         let read = |key: &[u8]| {
             let values = stored(key)?.into_values(&self.cx.index.definition).ok()?;
-            let Raw::Strings(strings) = values.get(field)? else { return None };
+            let RawValue::Strings(strings) = values.get(field)? else { return None };
             strings.first().map(|text| text[..text.len().min(limits::SORT_BYTES)].to_vec())
         };
-        let mut top = Top::new(first.len(), |a: &Hit, b: &Hit| order.compare(&a.rank(), &b.rank()));
+        let mut top = TopN::new(first.len(), |a: &Hit, b: &Hit| order.compare(&a.rank(), &b.rank()));
         self.visit(docs, |found| {
             let rank = found.rank();
             let is_cut = matches!(rank.sort_value, SortValue::Text(start) if start.len() == START_BYTES);

@@ -11,19 +11,19 @@ pub(super) const START_BYTES: usize = 7;
 
 /// A string's hash and first bytes.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Head {
+pub(super) struct TextHead {
     /// Used to detect updates that leave the value unchanged.
     pub hash: u64,
     start: [u8; START_BYTES],
     start_len: u8,
 }
 
-impl Head {
-    pub(super) fn new(hash: u64, text: &[u8]) -> Head {
+impl TextHead {
+    pub(super) fn new(hash: u64, text: &[u8]) -> TextHead {
         let mut start = [0; START_BYTES];
         let len = text.len().min(START_BYTES);
         start[..len].copy_from_slice(&text[..len]);
-        Head { hash, start, start_len: len as u8 }
+        TextHead { hash, start, start_len: len as u8 }
     }
 
     pub(super) fn start(&self) -> &[u8] {
@@ -32,8 +32,8 @@ impl Head {
 }
 
 #[derive(Clone, Copy, Default)]
-pub(super) struct Summary {
-    pub head: Head,
+pub(super) struct TextSummary {
+    pub head: TextHead,
     pub words: u32,
     pub distinct_terms: u32,
     pub segment_bytes: u32,
@@ -41,7 +41,7 @@ pub(super) struct Summary {
     pub gaps: u32,
 }
 
-impl Summary {
+impl TextSummary {
     /// Returns the position after the last word.
     pub(super) fn end(&self) -> u32 {
         self.words + self.gaps * GAP
@@ -49,31 +49,31 @@ impl Summary {
 }
 
 #[derive(Clone, Default)]
-pub(super) struct Summaries {
+pub(super) struct TextSummaries {
     /// A compact form for summaries that have no gaps, and whose counts fit in 16 bits.
-    small: Slab<(Head, [u16; 4])>,
-    large: Slab<Summary>,
+    small: Slab<(TextHead, [u16; 4])>,
+    large: Slab<TextSummary>,
 }
 
-impl Summaries {
+impl TextSummaries {
     pub(super) fn memory_bytes(&self) -> usize {
         self.small.memory_bytes() + self.large.memory_bytes()
     }
 
-    pub(super) fn head(&self, doc: DocId) -> Option<&Head> {
+    pub(super) fn head(&self, doc: DocId) -> Option<&TextHead> {
         self.small.get(doc).map(|(head, _)| head).or_else(|| Some(&self.large.get(doc)?.head))
     }
 
-    pub(super) fn get(&self, doc: DocId) -> Option<Summary> {
-        let Some(&(head, figures)) = self.small.get(doc) else { return self.large.get(doc).copied() };
-        let [words, distinct_terms, segment_bytes, max_frequency] = figures.map(u32::from);
-        Some(Summary { head, words, distinct_terms, segment_bytes, max_frequency, gaps: 0 })
+    pub(super) fn get(&self, doc: DocId) -> Option<TextSummary> {
+        let Some(&(head, counts)) = self.small.get(doc) else { return self.large.get(doc).copied() };
+        let [words, distinct_terms, segment_bytes, max_frequency] = counts.map(u32::from);
+        Some(TextSummary { head, words, distinct_terms, segment_bytes, max_frequency, gaps: 0 })
     }
 
-    pub(super) fn put(&mut self, doc: DocId, summary: Summary) {
-        let figures = [summary.words, summary.distinct_terms, summary.segment_bytes, summary.max_frequency];
-        let is_small = summary.gaps == 0 && figures.iter().all(|&figure| u16::try_from(figure).is_ok());
-        self.small.set(doc, is_small.then(|| (summary.head, figures.map(|figure| figure as u16))));
+    pub(super) fn put(&mut self, doc: DocId, summary: TextSummary) {
+        let counts = [summary.words, summary.distinct_terms, summary.segment_bytes, summary.max_frequency];
+        let is_small = summary.gaps == 0 && counts.iter().all(|&count| u16::try_from(count).is_ok());
+        self.small.set(doc, is_small.then(|| (summary.head, counts.map(|count| count as u16))));
         self.large.set(doc, (!is_small).then_some(summary));
     }
 

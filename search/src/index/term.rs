@@ -16,7 +16,7 @@ pub(super) struct FieldList<'a> {
     pub weight: f64,
     /// Whether the query names this field. Only those fields decide a match, but scoring uses the frequencies in all
     /// fields.
-    pub is_asked: bool,
+    pub is_queried: bool,
 }
 
 /// A term for scoring: one word or tag, or all words with the same stem or sound.
@@ -44,12 +44,12 @@ impl<'a> Term<'a> {
         Term { is_disjoint: lists.iter().all(|list| list.field == lists[0].field), lists, doc_count: 0 }
     }
 
-    pub(super) fn asked(&self) -> impl Iterator<Item = &FieldList<'a>> {
-        self.lists.iter().filter(|list| list.is_asked)
+    pub(super) fn queried(&self) -> impl Iterator<Item = &FieldList<'a>> {
+        self.lists.iter().filter(|list| list.is_queried)
     }
 
     pub(super) fn is_restricted(&self) -> bool {
-        self.lists.iter().any(|list| !list.is_asked)
+        self.lists.iter().any(|list| !list.is_queried)
     }
 
     pub(super) fn find(
@@ -69,13 +69,13 @@ impl<'a> Term<'a> {
                 }
             }
         }
-        let work = || self.asked().map(|own| own.list.work()).sum();
+        let work = || self.queried().map(|own| own.list.work()).sum();
         if !matches!(within, DocSet::List(few) if few.len() * SEEK_COST < work()) {
-            return Ok(union_of(self.asked(), cx)?.intersection(within));
+            return Ok(union_of(self.queried(), cx)?.intersection(within));
         }
         let mut found = cx.union();
         cx.for_each_batch(within, self.lists.len(), |batch| {
-            self.asked().try_for_each(|own| batch.join(&own.list, |place, _| found.add(batch.docs[place])))
+            self.queried().try_for_each(|own| batch.join(&own.list, |place, _| found.add(batch.docs[place])))
         })?;
         Ok(found.finish())
     }
@@ -88,7 +88,7 @@ pub(super) fn find_phrase(
     mut visit: impl FnMut(usize),
 ) -> Result<(), Error> {
     let Some(first) = words.first() else { return Ok(()) };
-    for lists in first.lists.chunk_by(|a, b| a.field == b.field).filter(|lists| lists[0].is_asked) {
+    for lists in first.lists.chunk_by(|a, b| a.field == b.field).filter(|lists| lists[0].is_queried) {
         // For each document: the number of words matched so far, and the range of `starts` that holds its candidate
         // positions.
         let mut rows = vec![(0, 0..0); batch.docs.len()];

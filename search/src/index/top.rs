@@ -2,34 +2,34 @@
 
 use std::cmp::Ordering;
 
-pub(super) struct Top<T, C> {
+pub(super) struct TopN<T, C> {
     len: usize,
     compare: C,
     items: Vec<T>,
     /// Whether `items[len - 1]` is a valid cutoff: it sorts after all items before it.
-    has_bar: bool,
+    has_cutoff: bool,
 }
 
-impl<T, C: Fn(&T, &T) -> Ordering> Top<T, C> {
+impl<T, C: Fn(&T, &T) -> Ordering> TopN<T, C> {
     pub(super) fn new(len: usize, compare: C) -> Self {
-        Top { len, compare, items: Vec::new(), has_bar: false }
+        TopN { len, compare, items: Vec::new(), has_cutoff: false }
     }
 
     /// Returns the cutoff. Items that sort after it are discarded.
     #[inline]
-    pub(super) fn bar(&self) -> Option<&T> {
-        self.has_bar.then(|| &self.items[self.len - 1])
+    pub(super) fn cutoff(&self) -> Option<&T> {
+        self.has_cutoff.then(|| &self.items[self.len - 1])
     }
 
     pub(super) fn offer(&mut self, item: T) {
-        if self.len == 0 || self.bar().is_some_and(|bar| (self.compare)(&item, bar).is_gt()) {
+        if self.len == 0 || self.cutoff().is_some_and(|cutoff| (self.compare)(&item, cutoff).is_gt()) {
             return;
         }
         self.items.push(item);
         if self.items.len() / 2 >= self.len {
             self.items.select_nth_unstable_by(self.len - 1, &self.compare);
             self.items.truncate(self.len);
-            self.has_bar = true;
+            self.has_cutoff = true;
         }
     }
 

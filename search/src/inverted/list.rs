@@ -9,7 +9,7 @@
 //!
 //! The three arrays of a block are bit-packed, so each value can be read without the others.
 
-use crate::doc_set::{DocSet, Union, set_bit};
+use crate::doc_set::{DocSet, DocSetBuilder, set_bit};
 use crate::postings::DocId;
 use tantivy_bitpacker::{BitPacker, BitUnpacker};
 
@@ -193,7 +193,7 @@ impl<'a> List<'a> {
         all.filter(move |&doc| self.is_live(doc))
     }
 
-    pub(crate) fn add_to(&self, union: &mut Union) {
+    pub(crate) fn add_to(&self, union: &mut DocSetBuilder) {
         let Layout { first_word, bitmap, .. } = self.layout();
         union.reserve(self.len);
         if bitmap.is_empty() || matches!(self.live, Some(DocSet::List(_))) {
@@ -215,9 +215,9 @@ impl<'a> List<'a> {
 }
 
 #[derive(Clone, Copy, Default)]
-struct Packed<'a>(BitUnpacker, &'a [u8]);
+struct PackedArray<'a>(BitUnpacker, &'a [u8]);
 
-impl Packed<'_> {
+impl PackedArray<'_> {
     #[inline]
     fn get(&self, at: u32) -> u32 {
         self.0.get(at, self.1) as u32
@@ -234,9 +234,9 @@ pub(crate) struct Cursor<'a> {
     block_len: u32,
     /// The current document's index in its block.
     at: u32,
-    gaps: Packed<'a>,
-    frequencies: Packed<'a>,
-    positions: Packed<'a>,
+    gaps: PackedArray<'a>,
+    frequencies: PackedArray<'a>,
+    positions: PackedArray<'a>,
     /// A cached prefix sum: an index in the block, and the number of positions stored before that document.
     counted: (u32, u32),
 }
@@ -262,7 +262,7 @@ impl<'a> Cursor<'a> {
         let mut take = |count: usize| {
             let width = (widths % (1 << WIDTH_BITS)) as u8;
             widths >>= WIDTH_BITS;
-            let packed = Packed(BitUnpacker::new(width), bytes);
+            let packed = PackedArray(BitUnpacker::new(width), bytes);
             bytes = &bytes[(count * usize::from(width)).div_ceil(8)..];
             packed
         };

@@ -1,9 +1,9 @@
 //! Merges segments into one, dropping removed documents. A merge runs incrementally, without access to the index.
 
 use super::list::{Cursor, END, List, ListWriter};
-use super::part::Part;
+use super::part::LiveSegment;
 use super::segment::{Segment, SegmentWriter, leading_bytes};
-use crate::shared::Transient;
+use crate::shared::TransientMemory;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
@@ -11,29 +11,29 @@ use std::collections::BinaryHeap;
 const DROPPED: u32 = u32::MAX;
 
 pub(crate) struct Merge {
-    pub(super) inputs: Vec<Part>,
+    pub(super) inputs: Vec<LiveSegment>,
     /// For each input, maps the terms merged so far to their numbers in the output.
     numbers: Vec<Vec<u32>>,
     writer: SegmentWriter,
-    memory: Transient,
+    memory: TransientMemory,
 }
 
-pub(crate) struct Merged {
-    pub(super) inputs: Vec<Part>,
+pub(crate) struct MergeOutput {
+    pub(super) inputs: Vec<LiveSegment>,
     pub(super) segment: Segment,
-    _memory: Transient,
+    _memory: TransientMemory,
 }
 
-fn bytes_of(parts: &[Part]) -> usize {
+fn bytes_of(parts: &[LiveSegment]) -> usize {
     parts.iter().map(|part| part.segment.memory_bytes()).sum()
 }
 
 impl Merge {
-    pub(super) fn new(inputs: Vec<Part>) -> Merge {
+    pub(super) fn new(inputs: Vec<LiveSegment>) -> Merge {
         let bytes = bytes_of(&inputs);
         let terms = inputs.iter().map(|part| part.segment.len()).sum();
         Merge {
-            memory: Transient::new(bytes + 2 * terms * size_of::<u32>()),
+            memory: TransientMemory::new(bytes + 2 * terms * size_of::<u32>()),
             numbers: inputs.iter().map(|part| Vec::with_capacity(part.segment.len())).collect(),
             writer: SegmentWriter::with_capacity(bytes, terms),
             inputs,
@@ -85,9 +85,9 @@ impl Merge {
     }
 
     /// Requires: all terms have been merged.
-    pub(crate) fn finish(mut self) -> Merged {
+    pub(crate) fn finish(mut self) -> MergeOutput {
         // Account for the temporary copy made when the result is shrunk to fit.
-        let _copy = Transient::new(self.input_bytes());
+        let _copy = TransientMemory::new(self.input_bytes());
         for (part, numbers) in self.inputs.iter().zip(self.numbers) {
             debug_assert_eq!(numbers.len(), part.segment.len());
             for form in part.segment.forms.iter().filter(|form| numbers[form.id as usize] != DROPPED) {
@@ -96,7 +96,7 @@ impl Merge {
         }
         let segment = self.writer.finish();
         self.memory.set(segment.memory_bytes());
-        Merged { inputs: self.inputs, segment, _memory: self.memory }
+        MergeOutput { inputs: self.inputs, segment, _memory: self.memory }
     }
 }
 

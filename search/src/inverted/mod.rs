@@ -11,13 +11,13 @@ mod part;
 mod merge;
 
 pub(crate) use list::{Cursor, List, gallop};
-pub(crate) use merge::{Merge, Merged};
-pub(crate) use segment::{Form, Segment, SegmentWriter, Term, leading_bytes};
+pub(crate) use merge::{Merge, MergeOutput};
+pub(crate) use segment::{WordForm, Segment, SegmentWriter, Term, leading_bytes};
 
-use crate::doc_set::{DocSet, Union};
+use crate::doc_set::{DocSet, DocSetBuilder};
 use crate::postings::DocId;
 use crate::shared::Shared;
-use part::Part;
+use part::LiveSegment;
 
 /// A segment is merged with all smaller ones when the combined size reaches this percentage of its own. Small segments
 /// use a higher threshold, because their merges dominate the cost of writes, while large segments dominate the cost of
@@ -32,35 +32,35 @@ const MERGE_PARTS: usize = 64;
 const SAMPLE_LEN: usize = 4096;
 
 #[derive(Clone, Default)]
-pub(crate) struct Inverted {
+pub(crate) struct InvertedIndex {
     /// The smallest segment comes first.
-    parts: Vec<Part>,
+    parts: Vec<LiveSegment>,
 }
 
-impl Inverted {
+impl InvertedIndex {
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.parts.iter().map(Part::memory_bytes).sum()
+        self.parts.iter().map(LiveSegment::memory_bytes).sum()
     }
 
     /// Returns an estimate of the memory of removed documents.
     pub(crate) fn dead_bytes(&self) -> usize {
-        self.parts.iter().map(Part::dead_bytes).sum()
+        self.parts.iter().map(LiveSegment::dead_bytes).sum()
     }
 
-    /// Returns the part of [`Inverted::dead_bytes`] for which merges are due.
+    /// Returns the part of [`InvertedIndex::dead_bytes`] for which merges are due.
     pub(crate) fn wasted_bytes(&self) -> usize {
-        self.parts.iter().filter(|part| part.is_wasteful()).map(Part::dead_bytes).sum()
+        self.parts.iter().filter(|part| part.is_wasteful()).map(LiveSegment::dead_bytes).sum()
     }
 
     /// Returns a term's posting lists from all segments.
     pub(crate) fn lists<'a>(&'a self, text: &[u8]) -> impl Iterator<Item = List<'a>> {
-        let of = move |part: &'a Part| part.entries_from(text).take_while(move |(own, _)| *own == text);
+        let of = move |part: &'a LiveSegment| part.entries_from(text).take_while(move |(own, _)| *own == text);
         self.parts.iter().flat_map(of).map(|(_, list)| list)
     }
 
     /// Returns the terms that start with `prefix`. A term appears once per posting list.
     pub(crate) fn with_prefix<'a>(&'a self, prefix: &[u8]) -> impl Iterator<Item = (&'a [u8], List<'a>)> {
-        let of = move |part: &'a Part| {
+        let of = move |part: &'a LiveSegment| {
             part.entries_from(prefix).take_while(move |(own, _)| own.starts_with(prefix))
         };
         self.parts.iter().flat_map(of)
@@ -77,11 +77,11 @@ impl Inverted {
         if live_weight > 0 {
             let segment = Shared::new(segment);
             let live = Shared::new(live);
-            self.parts.insert(at, Part { segment, live, weight, live_weight });
+            self.parts.insert(at, LiveSegment { segment, live, weight, live_weight });
         }
     }
 
-    fn remove_part(&mut self, at: usize) -> Part {
+    fn remove_part(&mut self, at: usize) -> LiveSegment {
         let part = self.parts.remove(at);
         part.segment.retire(part.memory_bytes());
         part
@@ -114,7 +114,7 @@ impl Inverted {
         join_bytes: usize,
         running: impl Iterator<Item = &'m Merge> + Clone,
     ) -> Option<Merge> {
-        let is_input = |part: &Part| {
+        let is_input = |part: &LiveSegment| {
             running.clone().flat_map(|merge| &merge.inputs).any(|input| input.segment.is(&part.segment))
         };
         let small = self.parts.iter().take_while(|part| part.segment.memory_bytes() <= max_bytes);
@@ -137,8 +137,8 @@ impl Inverted {
 
     /// Replaces a merge's inputs with its output, preserving removals made during the merge. All document IDs are below
     /// `end`.
-    pub(crate) fn install(&mut self, merged: Merged, end: usize) {
-        let mut live = Union::new(end);
+    pub(crate) fn install(&mut self, merged: MergeOutput, end: usize) {
+        let mut live = DocSetBuilder::new(end);
         let mut weight = 0;
         let mut live_weight = 0;
         let mut count = 0;
@@ -158,8 +158,8 @@ impl Inverted {
 }
 
 /// Returns the number of distinct terms that have a document. Beyond [`SAMPLE_LEN`] entries, it is an estimate.
-pub(crate) fn count_terms<'a>(fields: impl Iterator<Item = &'a Inverted>) -> usize {
-    let mut parts: Vec<&Part> = fields.flat_map(|field| &field.parts).collect();
+pub(crate) fn count_terms<'a>(fields: impl Iterator<Item = &'a InvertedIndex>) -> usize {
+    let mut parts: Vec<&LiveSegment> = fields.flat_map(|field| &field.parts).collect();
     parts.sort_by_key(|part| std::cmp::Reverse(part.segment.len()));
     let step = parts.iter().map(|part| part.segment.len()).sum::<usize>().div_ceil(SAMPLE_LEN).max(1);
     let is_used = |list: List<'_>| list.docs().next().is_some();
@@ -167,7 +167,7 @@ pub(crate) fn count_terms<'a>(fields: impl Iterator<Item = &'a Inverted>) -> usi
     for (at, part) in parts.iter().enumerate() {
         for number in (0..part.segment.len()).step_by(step) {
             let (text, list) = part.entry(number);
-            let has = |other: &&Part| {
+            let has = |other: &&LiveSegment| {
                 other.entries_from(text).next().is_some_and(|(own, list)| own == text && is_used(list))
             };
             if is_used(list) && !parts[..at].iter().any(has) {

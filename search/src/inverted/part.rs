@@ -7,12 +7,12 @@ use crate::shared::Shared;
 
 /// A segment is rewritten when more than 1/8 of it belongs to removed documents.
 const WASTE_DIVISOR: usize = 8;
-/// The fixed overhead of a [`Part`], including allocation headers.
+/// The fixed overhead of a [`LiveSegment`], including allocation headers.
 const PART_BYTES: usize = 176;
 
 /// A segment and its live documents. A document's *weight* is the size of a segment that holds only that document.
 #[derive(Clone)]
-pub(super) struct Part {
+pub(super) struct LiveSegment {
     pub segment: Shared<Segment>,
     pub live: Shared<DocSet>,
     /// The total weight of the segment's documents, including removed ones.
@@ -20,7 +20,7 @@ pub(super) struct Part {
     pub live_weight: usize,
 }
 
-impl Part {
+impl LiveSegment {
     /// Whether all of the segment's documents are live.
     pub(super) fn is_whole(&self) -> bool {
         self.live_weight == self.weight

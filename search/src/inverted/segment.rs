@@ -1,7 +1,7 @@
 //! Segments: immutable, sorted dictionaries of terms and their posting lists.
 
 use super::list::{ListWriter, gallop, read_varint, write_varint};
-use crate::sorted::{Keyed, trim};
+use crate::sorted::{KeyedId, trim};
 use std::hash::BuildHasher;
 
 /// The number of terms per entry in a segment's `guides`.
@@ -21,12 +21,12 @@ pub(crate) struct Term<'a> {
 
 /// A stem or phonetic code, which several words may share.
 #[derive(Hash)]
-pub(crate) enum Form<'a> {
+pub(crate) enum WordForm<'a> {
     Stem(&'a [u8]),
     Sound(&'a [u8]),
 }
 
-impl Form<'_> {
+impl WordForm<'_> {
     pub(crate) fn key(&self) -> u64 {
         foldhash::quality::FixedState::default().hash_one(self)
     }
@@ -41,8 +41,8 @@ pub(crate) struct Segment {
     /// A sparse index: the [`leading_bytes`] of every `GUIDE_STEP`th term. It narrows a lookup to a few entries, which
     /// matters because entries are far apart in memory.
     guides: Box<[u64]>,
-    /// Sorted pairs of a [`Form`] hash and a term number.
-    pub(super) forms: Vec<Keyed>,
+    /// Sorted pairs of a [`WordForm`] hash and a term number.
+    pub(super) forms: Vec<KeyedId>,
 }
 
 impl Segment {
@@ -55,7 +55,7 @@ impl Segment {
         self.entries.capacity()
             + size_of_val(&*self.guides)
             + self.offsets.capacity() * size_of::<u32>()
-            + self.forms.capacity() * size_of::<Keyed>()
+            + self.forms.capacity() * size_of::<KeyedId>()
     }
 
     #[inline]
@@ -138,7 +138,7 @@ impl SegmentWriter {
 
     pub(crate) fn add_form(&mut self, key: u64, term: u32) {
         debug_assert!((term as usize) < self.segment.len());
-        self.segment.forms.push(Keyed { key, id: term });
+        self.segment.forms.push(KeyedId { key, id: term });
     }
 
     pub(crate) fn finish(self) -> Segment {

@@ -1,7 +1,7 @@
 //! The attributes in `=>{$name: value; …}`.
 
 use super::Node;
-use super::parser::{Parsed, Parser};
+use super::parser::{ParseResult, Parser};
 use crate::arguments::keyword;
 use crate::error::Error;
 use crate::words::is_word_byte;
@@ -10,7 +10,7 @@ use protocol::number::parse_u64;
 
 impl Parser<'_> {
     /// Applies the attributes that follow a node, if there are any.
-    pub(super) fn with_attributes(&mut self, node: Option<Node>) -> Parsed {
+    pub(super) fn with_attributes(&mut self, node: Option<Node>) -> ParseResult {
         let mut weight = None;
         let mut is_phonetic = None;
         let mut proximity = self.context.proximity;

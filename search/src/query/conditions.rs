@@ -1,33 +1,33 @@
 //! The conditions that begin with the name of a field.
 
-use super::parser::{Parsed, Parser};
+use super::parser::{ParseResult, Parser};
 use super::scanner::{Scanner, unescape};
 use super::{Node, Pattern, TextFields};
 use crate::arguments::keyword;
-use crate::definition::{Field, Kind};
+use crate::definition::{Field, FieldKind};
 use crate::error::Error;
 use crate::words::lower_case;
 use keyspace::types::geo::Point;
 use keyspace::types::number::parse_double;
 
 /// An `@field` reference in a query.
-pub(super) struct Named<'a> {
+pub(super) struct FieldRef<'a> {
     /// The position of the `@`.
     start: Scanner<'a>,
     name: Vec<u8>,
 }
 
 impl<'a> Parser<'a> {
-    pub(super) fn name(&mut self) -> Result<Named<'a>, Error> {
+    pub(super) fn name(&mut self) -> Result<FieldRef<'a>, Error> {
         self.input.skip_space();
         let start = self.input;
         self.input.expect("@")?;
         let name = self.input.word();
-        if name.is_empty() { Err(start.syntax_error()) } else { Ok(Named { start, name }) }
+        if name.is_empty() { Err(start.syntax_error()) } else { Ok(FieldRef { start, name }) }
     }
 
     /// Looks up the field, and fails unless its type is `kind`.
-    pub(super) fn field(&self, named: &Named<'a>, kind: &'static str) -> Result<(usize, &'a Field), Error> {
+    pub(super) fn field(&self, named: &FieldRef<'a>, kind: &'static str) -> Result<(usize, &'a Field), Error> {
         match self.definition.field(&named.name) {
             Some((place, field)) if field.kind.name() == kind => Ok((place, field)),
             Some(_) => Err(Error::ExpectedField(kind, named.start.at, (&named.name).into())),
@@ -37,7 +37,7 @@ impl<'a> Parser<'a> {
 
     /// Looks up the field. Returns `None` if it cannot match: it is NOINDEX or, in dialect 1, unknown or of the wrong
     /// type.
-    fn searchable(&self, named: &Named<'a>, kind: &'static str) -> Result<Option<(usize, &'a Field)>, Error> {
+    fn searchable(&self, named: &FieldRef<'a>, kind: &'static str) -> Result<Option<(usize, &'a Field)>, Error> {
         match self.field(named, kind) {
             Ok(found) => Ok(found.1.is_indexed.then_some(found)),
             Err(_) if self.context.is_dialect_1 => Ok(None),
@@ -45,7 +45,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    pub(super) fn condition(&mut self) -> Parsed {
+    pub(super) fn condition(&mut self) -> ParseResult {
         let named = self.name()?;
         match self.value_condition(&named)? {
             Some(_) if self.scope.is_some() && !self.context.is_dialect_1 => Err(named.start.syntax_error()),
@@ -55,7 +55,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses a condition on anything but text, if one follows.
-    fn value_condition(&mut self, named: &Named<'a>) -> Result<Option<Node>, Error> {
+    fn value_condition(&mut self, named: &FieldRef<'a>) -> Result<Option<Node>, Error> {
         let mut ahead = self.input;
         if let Some(operator) = ["==", "!=", ">=", "<=", ">", "<"].into_iter().find(|text| ahead.token(text))
         {
@@ -78,7 +78,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses the rest of `@title|body:clause`. An error in the clause takes precedence over an invalid field.
-    fn text_condition(&mut self, mut named: Named<'a>) -> Parsed {
+    fn text_condition(&mut self, mut named: FieldRef<'a>) -> ParseResult {
         let mut fields = Ok(0);
         loop {
             fields = fields.and_then(|fields: TextFields| {
@@ -91,13 +91,13 @@ impl<'a> Parser<'a> {
             }
             self.count_clause()?;
             self.input.token("@");
-            named = Named { start: self.input, name: self.input.word() };
+            named = FieldRef { start: self.input, name: self.input.word() };
         }
     }
 
     /// Parses the rest of `ismissing(@field)`.
     pub(super) fn missing(&mut self) -> Result<Node, Error> {
-        let Named { start, name } = self.name()?;
+        let FieldRef { start, name } = self.name()?;
         self.input.expect(")")?;
         match self.definition.field(&name) {
             Some((field, Field { indexes_missing: true, .. })) => Ok(Node::Missing { field }),
@@ -106,7 +106,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn tags(&mut self, named: &Named<'a>) -> Result<Node, Error> {
+    fn tags(&mut self, named: &FieldRef<'a>) -> Result<Node, Error> {
         let found = self.searchable(named, "TAG")?;
         let mut patterns = Vec::new();
         loop {
@@ -128,7 +128,7 @@ impl<'a> Parser<'a> {
     fn tag(&mut self, field: Option<&Field>) -> Result<Pattern, Error> {
         self.input.skip_space();
         let in_case = |text| match field {
-            Some(Field { kind: Kind::Tag { is_case_sensitive: false, .. }, .. }) => lower_case(text),
+            Some(Field { kind: FieldKind::Tag { is_case_sensitive: false, .. }, .. }) => lower_case(text),
             _ => text,
         };
         if let Some(text) = self.wildcard()? {
@@ -194,7 +194,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses the rest of `[value]`, `[min max]` or `[longitude latitude radius unit]`.
-    fn bracket(&mut self, named: &Named<'a>) -> Result<Node, Error> {
+    fn bracket(&mut self, named: &FieldRef<'a>) -> Result<Node, Error> {
         let first = self.bound()?;
         if !first.1 && self.input.token("]") {
             return self.numbers(named, first, first);
@@ -209,7 +209,7 @@ impl<'a> Parser<'a> {
         circle(self.searchable(named, "GEO")?.map(|(field, _)| field), [first.0, second.0, radius], unit)
     }
 
-    fn comparison(&mut self, named: &Named<'a>, operator: &str) -> Result<Node, Error> {
+    fn comparison(&mut self, named: &FieldRef<'a>, operator: &str) -> Result<Node, Error> {
         let bound = (self.number()?, operator.len() == 1);
         match operator {
             "==" => self.numbers(named, bound, bound),
@@ -219,7 +219,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn numbers(&self, named: &Named<'a>, min: (f64, bool), max: (f64, bool)) -> Result<Node, Error> {
+    fn numbers(&self, named: &FieldRef<'a>, min: (f64, bool), max: (f64, bool)) -> Result<Node, Error> {
         Ok(numbers(self.searchable(named, "NUMERIC")?.map(|(field, _)| field), min, max))
     }
 }

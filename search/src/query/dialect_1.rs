@@ -10,11 +10,11 @@
 //! ```
 
 use super::Node;
-use super::parser::{Parsed, Parser, combine};
+use super::parser::{ParseResult, Parser, combine};
 
 impl Parser<'_> {
     /// Parses clauses up to the end of the group, or to one that begins with any of `ends`.
-    pub(super) fn intersection(&mut self, ends: &[u8]) -> Parsed {
+    pub(super) fn intersection(&mut self, ends: &[u8]) -> ParseResult {
         let mut parts = Vec::new();
         loop {
             let is_list = self.is_at_plain_word();
@@ -30,7 +30,7 @@ impl Parser<'_> {
 
     /// Parses clauses separated by `|`. Inside a field modifier, stops before `| @other`, because no word is in both
     /// fields.
-    pub(super) fn alternatives(&mut self, are_of_field: bool) -> Parsed {
+    pub(super) fn alternatives(&mut self, are_of_field: bool) -> ParseResult {
         let mut parts = Vec::new();
         loop {
             parts.extend(self.unary()?);
@@ -43,7 +43,7 @@ impl Parser<'_> {
         }
     }
 
-    pub(super) fn plain_words(&mut self) -> Parsed {
+    pub(super) fn plain_words(&mut self) -> ParseResult {
         let mut words = Vec::from_iter(self.words()?);
         while self.is_at_plain_word() {
             self.count_clause()?;

@@ -1,6 +1,6 @@
 //! The text of FT.EXPLAIN.
 
-use super::{Node, Pattern, Query, Similarity, TextFields};
+use super::{Node, Pattern, Query, VectorClause, TextFields};
 use crate::deadline::Deadline;
 use crate::definition::Definition;
 use crate::error::Error;
@@ -14,7 +14,7 @@ struct Printer<'a> {
     out: String,
 }
 
-type Printed = Result<(), Error>;
+type PrintResult = Result<(), Error>;
 
 impl Query {
     pub(crate) fn explain(&self, definition: &Definition, deadline: &Deadline<'_>) -> Result<String, Error> {
@@ -72,7 +72,7 @@ impl Pattern {
 }
 
 impl Printer<'_> {
-    fn line(&mut self, line: &str) -> Printed {
+    fn line(&mut self, line: &str) -> PrintResult {
         self.out.extend(std::iter::repeat_n("  ", self.depth).chain([line, "\n"]));
         self.deadline.spend(self.depth + line.len())
     }
@@ -82,8 +82,8 @@ impl Printer<'_> {
         head: &str,
         tail: &str,
         items: impl IntoIterator<Item = T>,
-        print: impl Fn(&mut Self, T) -> Printed,
-    ) -> Printed {
+        print: impl Fn(&mut Self, T) -> PrintResult,
+    ) -> PrintResult {
         self.line(&format!("{head}{{"))?;
         self.depth += 1;
         items.into_iter().try_for_each(|item| print(self, item))?;
@@ -91,7 +91,7 @@ impl Printer<'_> {
         self.line(&format!("}}{tail}"))
     }
 
-    fn node(&mut self, node: &Node) -> Printed {
+    fn node(&mut self, node: &Node) -> PrintResult {
         let (head, tail) = match node {
             Node::And(_) => ("INTERSECT ", String::new()),
             Node::Or(_) => ("UNION ", String::new()),
@@ -111,7 +111,7 @@ impl Printer<'_> {
         self.block(head, &tail, node.parts(), Self::node)
     }
 
-    fn leaf(&mut self, node: &Node) -> Printed {
+    fn leaf(&mut self, node: &Node) -> PrintResult {
         let scope = node.text_fields().map(|fields| self.scope(fields)).unwrap_or_default();
         let line = |printer: &mut Self, line: Cow<'_, str>| printer.line(&format!("{scope}{line}"));
         let single = match node {
@@ -171,7 +171,7 @@ impl Printer<'_> {
         }
     }
 
-    fn similarity(&self, to: &Similarity) -> String {
+    fn similarity(&self, to: &VectorClause) -> String {
         let alias = to.alias.as_ref().map(|alias| format!(", yields distance as `{}`", text(alias)));
         format!("in vector index associated with field @{}{}", self.name(to.field), alias.unwrap_or_default())
     }

@@ -19,7 +19,7 @@ pub(crate) use proximity::Proximity;
 
 use crate::error::Error;
 use crate::limits;
-use crate::vector::{Space, Vector};
+use crate::vector::{VectorSpace, Vector};
 use keyspace::types::geo::Point;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -158,9 +158,9 @@ impl Node {
 
 /// The parameters shared by the two vector clauses, KNN and VECTOR_RANGE.
 #[derive(Clone, Debug)]
-pub(crate) struct Similarity {
+pub(crate) struct VectorClause {
     pub field: usize,
-    pub space: Space,
+    pub space: VectorSpace,
     pub vector: Vector,
     /// The name of the distance in the reply.
     pub alias: Option<Vec<u8>>,
@@ -168,7 +168,7 @@ pub(crate) struct Similarity {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Knn {
-    pub to: Similarity,
+    pub to: VectorClause,
     pub k: usize,
     pub ef_runtime: Option<usize>,
     /// HYBRID_POLICY ADHOC_BF.
@@ -177,7 +177,7 @@ pub(crate) struct Knn {
 
 #[derive(Clone, Debug)]
 pub(crate) struct VectorRange {
-    pub to: Similarity,
+    pub to: VectorClause,
     pub radius: f64,
     pub epsilon: Option<f64>,
 }
@@ -208,7 +208,7 @@ impl Query {
     }
 
     /// Returns the vector clauses in the same order as a hit's distances: KNN first, then each VECTOR_RANGE.
-    pub(crate) fn similarities(&self) -> impl Iterator<Item = &Similarity> {
+    pub(crate) fn similarities(&self) -> impl Iterator<Item = &VectorClause> {
         self.knn.iter().map(|knn| &knn.to).chain(self.ranges.iter().map(|range| &range.to))
     }
 }

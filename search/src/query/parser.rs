@@ -52,7 +52,7 @@ pub(super) struct Parser<'a> {
 }
 
 /// The result of parsing a clause. `None` means that it had only stop words, and is omitted.
-pub(super) type Parsed = Result<Option<Node>, Error>;
+pub(super) type ParseResult = Result<Option<Node>, Error>;
 
 pub(crate) fn parse(text: &[u8], definition: &Definition, context: &Context<'_>) -> Result<Query, Error> {
     let mut parser = Parser {
@@ -86,7 +86,7 @@ pub(super) fn combine(mut nodes: Vec<Node>, combined: fn(Vec<Node>) -> Node) -> 
 
 impl<'a> Parser<'a> {
     /// Parses the filter, or what is in parentheses.
-    fn group(&mut self) -> Parsed {
+    fn group(&mut self) -> ParseResult {
         if self.context.is_dialect_1 { self.intersection(b"") } else { self.union() }
     }
 
@@ -96,7 +96,7 @@ impl<'a> Parser<'a> {
         matches!(self.input.peek(), None | Some(b')' | b'='))
     }
 
-    fn union(&mut self) -> Parsed {
+    fn union(&mut self) -> ParseResult {
         let mut alternatives = Vec::new();
         let mut sequence = Vec::new();
         loop {
@@ -112,7 +112,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses a clause whose words are in these fields.
-    pub(super) fn in_fields(&mut self, fields: TextFields) -> Parsed {
+    pub(super) fn in_fields(&mut self, fields: TextFields) -> ParseResult {
         let outer = self.scope;
         self.scope = Some(fields & outer.unwrap_or(TextFields::MAX));
         let node = if self.context.is_dialect_1 { self.alternatives(true) } else { self.unary() };
@@ -120,7 +120,7 @@ impl<'a> Parser<'a> {
         node
     }
 
-    pub(super) fn unary(&mut self) -> Parsed {
+    pub(super) fn unary(&mut self) -> ParseResult {
         if self.depth == limits::NESTING {
             return Err(Error::Limit { what: "levels of nesting", limit: limits::NESTING });
         }
@@ -139,11 +139,11 @@ impl<'a> Parser<'a> {
         Ok(node)
     }
 
-    fn operand(&mut self, ends_in_dialect_1: &[u8]) -> Parsed {
+    fn operand(&mut self, ends_in_dialect_1: &[u8]) -> ParseResult {
         if self.context.is_dialect_1 { self.intersection(ends_in_dialect_1) } else { self.unary() }
     }
 
-    fn atom(&mut self) -> Parsed {
+    fn atom(&mut self) -> ParseResult {
         if self.input.eat("(") {
             let node = self.group()?;
             self.input.expect(")")?;

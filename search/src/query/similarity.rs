@@ -1,11 +1,11 @@
 //! KNN and VECTOR_RANGE.
 
 use super::attributes::{amount, count};
-use super::conditions::Named;
+use super::conditions::FieldRef;
 use super::parser::Parser;
-use super::{Knn, Node, Similarity, VectorRange};
+use super::{Knn, Node, VectorClause, VectorRange};
 use crate::arguments::keyword;
-use crate::definition::Kind;
+use crate::definition::FieldKind;
 use crate::error::Error;
 use crate::limits;
 use keyspace::thin::SharedBytes;
@@ -51,7 +51,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses the rest of `@field:[VECTOR_RANGE radius $vector]`.
-    pub(super) fn vector_range(&mut self, named: &Named<'a>) -> Result<Node, Error> {
+    pub(super) fn vector_range(&mut self, named: &FieldRef<'a>) -> Result<Node, Error> {
         if self.ranges.len() == limits::VECTOR_RANGES {
             return Err(Error::Limit { what: "VECTOR_RANGE conditions", limit: limits::VECTOR_RANGES });
         }
@@ -63,20 +63,20 @@ impl<'a> Parser<'a> {
     }
 
     /// Reads the parameter with the vector.
-    fn similarity(&mut self, named: &Named<'a>) -> Result<Similarity, Error> {
+    fn similarity(&mut self, named: &FieldRef<'a>) -> Result<VectorClause, Error> {
         let (field, found) = self.field(named, "VECTOR")?;
-        let Kind::Vector { space, .. } = found.kind else { unreachable!("the kind was checked") };
+        let FieldKind::Vector { space, .. } = found.kind else { unreachable!("the kind was checked") };
         self.input.skip_space();
         let bytes = self.parameter()?.ok_or_else(|| self.input.syntax_error())?;
         if bytes.len() != space.vector_bytes() {
             return Err(Error::VectorSize(bytes.len(), space.vector_bytes()));
         }
         let vector = space.vector(SharedBytes::copy_of(bytes)).ok_or(Error::VectorNotFinite)?;
-        Ok(Similarity { field, space, vector, alias: None })
+        Ok(VectorClause { field, space, vector, alias: None })
     }
 
-    fn has_graph(&self, to: &Similarity) -> bool {
-        matches!(self.definition.fields[to.field].kind, Kind::Vector { hnsw: Some(_), .. })
+    fn has_graph(&self, to: &VectorClause) -> bool {
+        matches!(self.definition.fields[to.field].kind, FieldKind::Vector { hnsw: Some(_), .. })
     }
 
     /// Applies an attribute to the VECTOR_RANGE with index `at`.

@@ -4,12 +4,12 @@
 //! next node reuse the ID and the memory.
 
 use super::links::Links;
-use super::space::{Space, Vector};
+use super::space::{VectorSpace, Vector};
 use crate::deadline::Deadline;
 use crate::error::Error;
 use crate::postings::Postings;
 use crate::slab::Slab;
-use crate::sorted::Sorted;
+use crate::sorted::SortedList;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
@@ -32,14 +32,14 @@ pub(super) struct Point {
 /// The nodes of a graph.
 #[derive(Clone)]
 pub(super) struct Points {
-    pub space: Space,
+    pub space: VectorSpace,
     pub slab: Slab<Point>,
 }
 
 impl Points {
     #[inline]
-    fn near(&self, query: &Vector, node: u32) -> Near {
-        Near::new(self.space.distance(query, &self.slab[node].vector, None), node)
+    fn near(&self, query: &Vector, node: u32) -> Candidate {
+        Candidate::new(self.space.distance(query, &self.slab[node].vector, None), node)
     }
 
     /// Visits each node with its distance from `query`. Memory latency dominates, so vectors are prefetched.
@@ -69,21 +69,21 @@ impl Points {
     }
 
     /// Returns the nodes in the order of their distance from `base`.
-    fn sorted(&self, base: u32, nodes: &[u32]) -> Vec<Near> {
+    fn sorted(&self, base: u32, nodes: &[u32]) -> Vec<Candidate> {
         let mut sorted = Vec::with_capacity(nodes.len());
-        self.measure(&self.slab[base].vector, nodes, |node, distance| sorted.push(Near::new(distance, node)));
+        self.measure(&self.slab[base].vector, nodes, |node, distance| sorted.push(Candidate::new(distance, node)));
         sorted.sort_unstable();
         sorted
     }
 
     /// Whether one of `others` is nearer to the candidate than the node from which its distance was measured.
-    fn is_covered(&self, candidate: Near, others: &[u32]) -> bool {
+    fn is_covered(&self, candidate: Candidate, others: &[u32]) -> bool {
         let vector = &self.slab[candidate.node()].vector;
         others.iter().any(|&other| self.near(vector, other).rank() < candidate.rank())
     }
 
     /// Chooses up to `most` nodes that lie in different directions. Requires: the candidates are sorted.
-    fn diverse(&self, candidates: &[Near], most: usize) -> Vec<u32> {
+    fn diverse(&self, candidates: &[Candidate], most: usize) -> Vec<u32> {
         let mut chosen = Vec::with_capacity(most);
         for &candidate in candidates {
             if chosen.len() < most && (candidates.len() <= most || !self.is_covered(candidate, &chosen)) {
@@ -96,14 +96,14 @@ impl Points {
 
 /// A single-precision distance and a node ID, packed into one integer that sorts by distance.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Near(u64);
+struct Candidate(u64);
 
-impl Near {
+impl Candidate {
     #[inline]
-    fn new(distance: f64, node: u32) -> Near {
+    fn new(distance: f64, node: u32) -> Candidate {
         let bits = (distance as f32).to_bits();
         let rank = if bits >> 31 == 0 { bits | 1 << 31 } else { !bits };
-        Near(u64::from(rank) << 32 | u64::from(node))
+        Candidate(u64::from(rank) << 32 | u64::from(node))
     }
 
     fn rank(self) -> u32 {
@@ -116,7 +116,7 @@ impl Near {
 }
 
 /// The parameters of a graph search.
-pub(super) struct Beam<'a> {
+pub(super) struct SearchParams<'a> {
     pub query: &'a Vector,
     /// The number of nearest nodes to keep: EF.
     pub width: usize,
@@ -133,7 +133,7 @@ pub(super) struct Beam<'a> {
 pub(super) struct Graph {
     links: Links,
     /// The nodes above level 0, sorted by their top level.
-    tall: Sorted<(usize, u32)>,
+    tall: SortedList<(usize, u32)>,
     /// Where searches begin: a node of the highest level.
     entry: Option<u32>,
     ef_construction: usize,
@@ -144,7 +144,7 @@ impl Graph {
     pub(super) fn new(m: usize, ef_construction: usize, seed: u64) -> Graph {
         Graph {
             links: Links::new(m),
-            tall: Sorted::default(),
+            tall: SortedList::default(),
             entry: None,
             ef_construction: ef_construction.max(m),
             rng: fastrand::Rng::with_seed(seed),
@@ -170,21 +170,21 @@ impl Graph {
     }
 
     /// Returns the nodes that were found, or `None` if the budget was too small.
-    pub(super) fn search(&self, points: &Points, beam: &Beam<'_>) -> Result<Option<Vec<u32>>, Error> {
+    pub(super) fn search(&self, points: &Points, beam: &SearchParams<'_>) -> Result<Option<Vec<u32>>, Error> {
         let Some(entry) = self.entry else { return Ok(Some(Vec::new())) };
         let start = self.descend(points, beam.query, entry, 0);
         let found = self.search_level(points, beam, &[start], 0)?;
-        Ok(found.map(|found| found.into_iter().map(Near::node).collect()))
+        Ok(found.map(|found| found.into_iter().map(Candidate::node).collect()))
     }
 
     /// Walks greedily towards the query on the levels above `level`.
-    fn descend(&self, points: &Points, query: &Vector, entry: u32, level: usize) -> Near {
+    fn descend(&self, points: &Points, query: &Vector, entry: u32, level: usize) -> Candidate {
         let mut best = points.near(query, entry);
         for level in (level + 1..=self.links.top_level(entry)).rev() {
             loop {
                 let before = best;
                 let targets = self.links.targets(best.node(), level);
-                points.measure(query, targets, |node, distance| best = best.min(Near::new(distance, node)));
+                points.measure(query, targets, |node, distance| best = best.min(Candidate::new(distance, node)));
                 if best == before {
                     break;
                 }
@@ -197,10 +197,10 @@ impl Graph {
     fn search_level(
         &self,
         points: &Points,
-        beam: &Beam<'_>,
-        starts: &[Near],
+        beam: &SearchParams<'_>,
+        starts: &[Candidate],
         level: usize,
-    ) -> Result<Option<Vec<Near>>, Error> {
+    ) -> Result<Option<Vec<Candidate>>, Error> {
         let mut visited = vec![0_u64; self.links.end().div_ceil(64)];
         let mut is_new = |node: u32| {
             let word = &mut visited[node as usize / 64];
@@ -226,7 +226,7 @@ impl Graph {
                 return Ok(None);
             }
             beam.deadline.spend(fresh.len())?;
-            points.measure(beam.query, &fresh, |node, distance| frontier.offer(Near::new(distance, node)));
+            points.measure(beam.query, &fresh, |node, distance| frontier.offer(Candidate::new(distance, node)));
         }
         Ok(Some(frontier.kept.into_sorted_vec()))
     }
@@ -246,7 +246,7 @@ impl Graph {
         if entry == node {
             return;
         }
-        let beam = Beam {
+        let beam = SearchParams {
             query: &points.slab[node].vector,
             width: self.ef_construction,
             radius: None,
@@ -289,7 +289,7 @@ impl Graph {
     }
 
     /// If no link leads to `node`, adds one from the nearest candidate that has room or can spare a link.
-    fn keep_reachable(&mut self, node: u32, candidates: &[Near], level: usize) {
+    fn keep_reachable(&mut self, node: u32, candidates: &[Candidate], level: usize) {
         if !self.links.sources(node, level).is_empty() {
             return;
         }
@@ -360,7 +360,7 @@ impl Graph {
     }
 
     /// If no link leads to a node, adds one from one of its targets.
-    pub(super) fn restore_way_in(&mut self, points: &Points, node: u32) {
+    pub(super) fn ensure_incoming_link(&mut self, points: &Points, node: u32) {
         if self.links.sources(node, 0).is_empty() {
             self.keep_reachable(node, &points.sorted(node, self.links.targets(node, 0)), 0);
         }
@@ -391,29 +391,29 @@ impl Graph {
 
 /// The state of a search on one level.
 struct Frontier<'a> {
-    beam: &'a Beam<'a>,
+    beam: &'a SearchParams<'a>,
     /// The nodes whose links have not been followed.
-    open: BinaryHeap<Reverse<Near>>,
-    kept: BinaryHeap<Near>,
-    radius: Near,
+    open: BinaryHeap<Reverse<Candidate>>,
+    kept: BinaryHeap<Candidate>,
+    radius: Candidate,
     /// Nodes farther away than this are discarded.
-    bound: Near,
+    bound: Candidate,
 }
 
 impl<'a> Frontier<'a> {
-    fn new(beam: &'a Beam<'a>) -> Self {
+    fn new(beam: &'a SearchParams<'a>) -> Self {
         let room = beam.width.min(1024) + 1;
         Frontier {
             beam,
             open: BinaryHeap::with_capacity(2 * room),
             kept: BinaryHeap::with_capacity(room),
-            radius: beam.radius.map_or(Near(0), |radius| Near::new(radius, u32::MAX)),
-            bound: Near(u64::MAX),
+            radius: beam.radius.map_or(Candidate(0), |radius| Candidate::new(radius, u32::MAX)),
+            bound: Candidate(u64::MAX),
         }
     }
 
     #[inline]
-    fn offer(&mut self, near: Near) {
+    fn offer(&mut self, near: Candidate) {
         if near > self.bound {
             return;
         }

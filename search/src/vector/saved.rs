@@ -110,6 +110,6 @@ pub(super) fn restore(
             }
         }
     }
-    kept.iter().for_each(|(id, _)| graph.restore_way_in(points, *id));
+    kept.iter().for_each(|(id, _)| graph.ensure_incoming_link(points, *id));
     Some((graph, kept.iter().map(|(id, _)| *id).collect()))
 }

@@ -9,7 +9,7 @@ use std::ops::Range;
 const ORDINARY_SQUARES: Range<f64> = 1e-30..1e30;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Element {
+pub(crate) enum ElementType {
     Float32,
     Float64,
     Float16,
@@ -18,55 +18,55 @@ pub(crate) enum Element {
     UInt8,
 }
 
-impl Element {
-    pub(crate) const ALL: [Element; 6] = [
-        Element::Float32,
-        Element::Float64,
-        Element::Float16,
-        Element::BFloat16,
-        Element::Int8,
-        Element::UInt8,
+impl ElementType {
+    pub(crate) const ALL: [ElementType; 6] = [
+        ElementType::Float32,
+        ElementType::Float64,
+        ElementType::Float16,
+        ElementType::BFloat16,
+        ElementType::Int8,
+        ElementType::UInt8,
     ];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Element::Float32 => "FLOAT32",
-            Element::Float64 => "FLOAT64",
-            Element::Float16 => "FLOAT16",
-            Element::BFloat16 => "BFLOAT16",
-            Element::Int8 => "INT8",
-            Element::UInt8 => "UINT8",
+            ElementType::Float32 => "FLOAT32",
+            ElementType::Float64 => "FLOAT64",
+            ElementType::Float16 => "FLOAT16",
+            ElementType::BFloat16 => "BFLOAT16",
+            ElementType::Int8 => "INT8",
+            ElementType::UInt8 => "UINT8",
         }
     }
 
     fn size(self) -> usize {
         match self {
-            Element::Float32 => 4,
-            Element::Float64 => 8,
-            Element::Float16 | Element::BFloat16 => 2,
-            Element::Int8 | Element::UInt8 => 1,
+            ElementType::Float32 => 4,
+            ElementType::Float64 => 8,
+            ElementType::Float16 | ElementType::BFloat16 => 2,
+            ElementType::Int8 | ElementType::UInt8 => 1,
         }
     }
 
     /// Appends the nearest value of this type.
     pub(crate) fn append(self, number: f64, out: &mut Vec<u8>) {
         match self {
-            Element::Float32 => out.extend((number as f32).to_le_bytes()),
-            Element::Float64 => out.extend(number.to_le_bytes()),
-            Element::Float16 => out.extend(f16::from_f64(number).to_le_bytes()),
-            Element::BFloat16 => out.extend(bf16::from_f64(number).to_le_bytes()),
-            Element::Int8 => out.extend((number.round() as i8).to_le_bytes()),
-            Element::UInt8 => out.push(number.round() as u8),
+            ElementType::Float32 => out.extend((number as f32).to_le_bytes()),
+            ElementType::Float64 => out.extend(number.to_le_bytes()),
+            ElementType::Float16 => out.extend(f16::from_f64(number).to_le_bytes()),
+            ElementType::BFloat16 => out.extend(bf16::from_f64(number).to_le_bytes()),
+            ElementType::Int8 => out.extend((number.round() as i8).to_le_bytes()),
+            ElementType::UInt8 => out.push(number.round() as u8),
         }
     }
 
     fn are_finite(self, bytes: &[u8]) -> bool {
         match self {
-            Element::Float32 => bytes.as_chunks().0.iter().all(|&x| f32::from_le_bytes(x).is_finite()),
-            Element::Float64 => bytes.as_chunks().0.iter().all(|&x| f64::from_le_bytes(x).is_finite()),
-            Element::Float16 => bytes.as_chunks().0.iter().all(|&x| f16::from_le_bytes(x).is_finite()),
-            Element::BFloat16 => bytes.as_chunks().0.iter().all(|&x| bf16::from_le_bytes(x).is_finite()),
-            Element::Int8 | Element::UInt8 => true,
+            ElementType::Float32 => bytes.as_chunks().0.iter().all(|&x| f32::from_le_bytes(x).is_finite()),
+            ElementType::Float64 => bytes.as_chunks().0.iter().all(|&x| f64::from_le_bytes(x).is_finite()),
+            ElementType::Float16 => bytes.as_chunks().0.iter().all(|&x| f16::from_le_bytes(x).is_finite()),
+            ElementType::BFloat16 => bytes.as_chunks().0.iter().all(|&x| bf16::from_le_bytes(x).is_finite()),
+            ElementType::Int8 | ElementType::UInt8 => true,
         }
     }
 
@@ -79,8 +79,8 @@ impl Element {
             pairs.map(|(&a, &b)| f64::from(read(a)) * f64::from(read(b))).sum()
         }
         match self {
-            Element::Float32 => sum(a, b, f32::from_le_bytes),
-            Element::BFloat16 => sum(a, b, read_bf16),
+            ElementType::Float32 => sum(a, b, f32::from_le_bytes),
+            ElementType::BFloat16 => sum(a, b, read_bf16),
             _ => self.sum::<false>(a, b, None),
         }
     }
@@ -88,12 +88,12 @@ impl Element {
     #[inline]
     fn sum<const L2: bool>(self, a: &[u8], b: &[u8], later: Option<&SharedBytes>) -> f64 {
         match self {
-            Element::Float32 => sum_f32::<L2>(a, b, later).into(),
-            Element::Float64 => sum_f64::<L2>(a, b, later),
-            Element::Float16 => sum_f16::<L2>(a, b, later).into(),
-            Element::BFloat16 => sum_bf16::<L2>(a, b, later).into(),
-            Element::Int8 => sum_i8::<L2>(a, b, later).into(),
-            Element::UInt8 => sum_u8::<L2>(a, b, later).into(),
+            ElementType::Float32 => sum_f32::<L2>(a, b, later).into(),
+            ElementType::Float64 => sum_f64::<L2>(a, b, later),
+            ElementType::Float16 => sum_f16::<L2>(a, b, later).into(),
+            ElementType::BFloat16 => sum_bf16::<L2>(a, b, later).into(),
+            ElementType::Int8 => sum_i8::<L2>(a, b, later).into(),
+            ElementType::UInt8 => sum_u8::<L2>(a, b, later).into(),
         }
     }
 }
@@ -120,7 +120,7 @@ impl Metric {
     }
 }
 
-/// A vector that has been validated for a [`Space`].
+/// A vector that has been validated for a [`VectorSpace`].
 #[derive(Clone, Debug)]
 pub(crate) struct Vector {
     pub bytes: SharedBytes,
@@ -135,13 +135,13 @@ impl Default for Vector {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Space {
-    pub element: Element,
+pub(crate) struct VectorSpace {
+    pub element: ElementType,
     pub dimensions: usize,
     pub metric: Metric,
 }
 
-impl Space {
+impl VectorSpace {
     pub(crate) fn vector_bytes(&self) -> usize {
         self.dimensions * self.element.size()
     }
@@ -179,7 +179,7 @@ impl Space {
         };
         match self.element {
             _ if distance.is_nan() => f64::INFINITY,
-            Element::Float64 => distance,
+            ElementType::Float64 => distance,
             _ => f64::from(distance as f32),
         }
     }

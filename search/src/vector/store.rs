@@ -1,13 +1,13 @@
 //! The vectors of one field, with a graph if the field is HNSW.
 
-use super::graph::{BATCH, Beam, Graph, Point, Points};
+use super::graph::{BATCH, SearchParams, Graph, Point, Points};
 use super::saved;
-use super::space::{Space, Vector};
+use super::space::{VectorSpace, Vector};
 use crate::deadline::Deadline;
 use crate::error::Error;
 use crate::postings::{DocId, Postings};
 use crate::slab::Slab;
-use crate::sorted::{Keyed, Sorted};
+use crate::sorted::{KeyedId, SortedList};
 use foldhash::fast::FixedState;
 use keyspace::types::allocated;
 use roaring::RoaringBitmap;
@@ -21,7 +21,7 @@ const RANGE_WIDTH: usize = 64;
 
 /// The parameters of an HNSW field.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(crate) struct Hnsw {
+pub(crate) struct HnswParams {
     pub m: usize,
     pub ef_construction: usize,
     pub ef_runtime: usize,
@@ -29,9 +29,9 @@ pub(crate) struct Hnsw {
     pub epsilon: f64,
 }
 
-impl Default for Hnsw {
-    fn default() -> Hnsw {
-        Hnsw { m: 16, ef_construction: 200, ef_runtime: 10, epsilon: 0.01 }
+impl Default for HnswParams {
+    fn default() -> HnswParams {
+        HnswParams { m: 16, ef_construction: 200, ef_runtime: 10, epsilon: 0.01 }
     }
 }
 
@@ -44,13 +44,13 @@ pub(crate) struct Neighbor {
 #[derive(Clone)]
 pub(crate) struct Vectors {
     points: Points,
-    graph: Option<(Graph, Hnsw)>,
+    graph: Option<(Graph, HnswParams)>,
     /// The vectors that are not in the graph yet. Every search checks them by brute force.
     unlinked: RoaringBitmap,
     /// The vectors without documents that are still in the graph. Searches pass through them.
     orphans: RoaringBitmap,
     /// The vectors sorted by content hash, for finding duplicates.
-    by_hash: Sorted<Keyed>,
+    by_hash: SortedList<KeyedId>,
     hasher: FixedState,
     /// The memory of lists of documents, and of the vectors that are not shared with a hash.
     owned_bytes: usize,
@@ -59,11 +59,11 @@ pub(crate) struct Vectors {
 }
 
 impl Vectors {
-    pub(crate) fn new(space: Space, hnsw: Option<Hnsw>, seed: u64) -> Vectors {
+    pub(crate) fn new(space: VectorSpace, hnsw: Option<HnswParams>, seed: u64) -> Vectors {
         Vectors {
             points: Points { space, slab: Slab::default() },
             graph: hnsw.map(|hnsw| (Graph::new(hnsw.m, hnsw.ef_construction, seed), hnsw)),
-            by_hash: Sorted::default(),
+            by_hash: SortedList::default(),
             hasher: FixedState::with_seed(seed),
             unlinked: RoaringBitmap::new(),
             orphans: RoaringBitmap::new(),
@@ -72,7 +72,7 @@ impl Vectors {
         }
     }
 
-    pub(crate) fn space(&self) -> Space {
+    pub(crate) fn space(&self) -> VectorSpace {
         self.points.space
     }
 
@@ -174,7 +174,7 @@ impl Vectors {
             return id;
         }
         let id = self.points.slab.insert(Point { vector, docs: Postings::One(doc) });
-        self.by_hash.insert(Keyed { key, id }, |other| other < Keyed { key, id });
+        self.by_hash.insert(KeyedId { key, id }, |other| other < KeyedId { key, id });
         if let Some((graph, _)) = &mut self.graph {
             graph.reserve(id);
             self.unlinked.insert(id);
@@ -203,7 +203,7 @@ impl Vectors {
         self.owned_bytes -= copied_bytes(&vector);
         self.shared -= usize::from(!vector.bytes.is_copy());
         let key = self.hash(&vector);
-        self.by_hash.remove(|other| other < Keyed { key, id });
+        self.by_hash.remove(|other| other < KeyedId { key, id });
     }
 
     fn hash(&self, vector: &Vector) -> u64 {
@@ -239,7 +239,7 @@ impl Vectors {
             (filter.is_some() || !self.orphans.is_empty()).then_some(&accepts as &dyn Fn(VectorId) -> bool);
         let budget = filter.map_or(usize::MAX, |(_, budget)| budget);
         let found =
-            graph.search(&self.points, &Beam { query, width, radius: None, accepts, budget, deadline })?;
+            graph.search(&self.points, &SearchParams { query, width, radius: None, accepts, budget, deadline })?;
         Ok(found.filter(|found| found.len() >= width).map(|found| self.with_unlinked(found)))
     }
 
@@ -261,7 +261,7 @@ impl Vectors {
             let radius = Some(radius * (1.0 + epsilon.unwrap_or(hnsw.epsilon)));
             let budget = self.points.slab.len() / 2;
             found = graph
-                .search(&self.points, &Beam { query, width, radius, accepts: None, budget, deadline })?;
+                .search(&self.points, &SearchParams { query, width, radius, accepts: None, budget, deadline })?;
         }
         let mut neighbors = Vec::new();
         let ids = found.map_or_else(|| self.all(), |found| self.with_unlinked(found));

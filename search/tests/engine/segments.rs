@@ -1,7 +1,7 @@
 //! Results do not depend on how the documents are spread over segments, and a snapshot does not change.
 
 use crate::support::{Shard, Stored, blob, keys_of, words};
-use balas_search::{Document, Hits, Index, Merges, Request};
+use balas_search::{Document, Hits, Index, MergeScheduler, Request};
 use fastrand::Rng;
 use std::cell::Cell;
 use std::sync::Arc;
@@ -46,7 +46,7 @@ fn an_index_with_unfinished_merges_is_like_a_new_one() {
     let ([mut changed, mut new], mut rng) = ([(); 2].map(|()| Shard::new(SCHEMA)), Rng::with_seed(1));
     let requests = QUERIES.map(|query| new.request(query, "LIMIT 0 300", b"").expect("a request"));
     let results = |index: &Index| requests.each_ref().map(|request| search(index, request));
-    let (mut merges, mut snapshots) = (Merges::default(), Vec::new());
+    let (mut merges, mut snapshots) = (MergeScheduler::default(), Vec::new());
     for step in 0..8000 {
         let (key, stored) =
             (format!("{:04}", if step < 5000 { step } else { rng.usize(..5000) }), random(&mut rng));

@@ -4,7 +4,7 @@ use crate::question::{Place, Query, Question, Scope, pattern_options};
 use crate::{Result, SearchError, Searches};
 use config::Settings;
 use os::random;
-use search::{Aggregation, Args, Definition, Hits, Hybrid, NodeOptions, Rounds, Rows, Source, Table};
+use search::{Aggregation, Args, Definition, Hits, HybridSearch, NodeOptions, RoundPlan, Rows, Source, Table};
 use std::cell::Cell;
 use store::IndexAccess;
 
@@ -51,8 +51,8 @@ impl Question for Aggregation {
             }
             Ok(())
         };
-        let rows = searches.read_index(query, scope, access, |index, is_visible, is_late| {
-            query.request.scan((&live.definition, index), is_visible, &read_key, random::seed(), is_late)
+        let rows = searches.read_index(query, scope, access, |index, is_visible, is_timed_out| {
+            query.request.scan((&live.definition, index), is_visible, &read_key, random::seed(), is_timed_out)
         })?;
         if lacks_keys.get() && searches.is_gone(live) { Err(search::Error::Altered.into()) } else { Ok(rows) }
     }
@@ -85,24 +85,24 @@ impl Searches {
 
     fn aggregate_in(
         &self,
-        rounds: Rounds,
+        rounds: RoundPlan,
         query: &Query<Aggregation>,
         place: Place,
     ) -> Result<Option<Table>> {
-        let is_late = &|| query.deadline.has_passed();
+        let is_timed_out = &|| query.deadline.has_passed();
         let selected = self.aggregate(&query.other(rounds.select_args(&query.args))?, place)?;
-        let references = selected.clone().take_keys(usize::MAX, is_late)?;
+        let references = selected.clone().take_keys(usize::MAX, is_timed_out)?;
         let loaded = self.aggregate(&query.other(rounds.load_args(&query.args, &references))?, place)?;
-        Ok(query.request.finish_rounds(rounds, [selected, loaded], random::seed(), is_late)?)
+        Ok(query.request.finish_rounds(rounds, [selected, loaded], random::seed(), is_timed_out)?)
     }
 
     /// Returns the hits of SEARCH and of VSIM.
-    pub fn search_both(&self, query: &Query<Hybrid>, place: Place) -> Result<[Hits; 2]> {
+    pub fn search_both(&self, query: &Query<HybridSearch>, place: Place) -> Result<[Hits; 2]> {
         let [text, vector] = query.request.searches.clone();
         Ok([self.search(&query.other(text)?, place)?, self.search(&query.other(vector)?, place)?])
     }
 
-    pub fn hybrid(&self, query: &Query<Hybrid>, place: Place) -> Result<Table> {
+    pub fn hybrid(&self, query: &Query<HybridSearch>, place: Place) -> Result<Table> {
         let args = query.request.fuse(&self.search_both(query, place)?, &|| query.deadline.has_passed())?;
         self.aggregate(&query.other(args)?, place)
     }

@@ -7,7 +7,7 @@ use os::work_memory::{Charge, QUEUED};
 use os::{clock, random};
 use parking_lot::Mutex;
 use protocol::ArgVec;
-use search::{Aggregation, CursorOptions, Rounds, Table};
+use search::{Aggregation, CursorOptions, RoundPlan, Table};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::LiveIndex;
@@ -50,7 +50,7 @@ struct Unread {
     documents: Table,
     /// The batch being loaded. It is kept until the load succeeds, so that it can be retried.
     next: Table,
-    rounds: Option<Rounds>,
+    rounds: Option<RoundPlan>,
     /// The arguments of the whole aggregation.
     args: ArgVec,
     /// The minimum number of documents per load.
@@ -75,9 +75,9 @@ impl Unread {
         is_opening: bool,
         place: Place,
     ) -> Result<Table> {
-        let is_late = &|| query.deadline.has_passed();
-        self.documents.fill(&mut self.next, count.max(self.batch), is_late)?;
-        let documents = self.next.clone().take_keys(usize::MAX, is_late)?;
+        let is_timed_out = &|| query.deadline.has_passed();
+        self.documents.fill(&mut self.next, count.max(self.batch), is_timed_out)?;
+        let documents = self.next.clone().take_keys(usize::MAX, is_timed_out)?;
         let args = if let Some(rounds) = self.rounds {
             rounds.load_args(&self.args, &documents)
         } else {
@@ -87,9 +87,9 @@ impl Unread {
         };
         let mut rows = searches.aggregate(&query.other(args)?, place)?;
         let selected = std::mem::take(&mut self.next);
-        if self.rounds.is_some_and(Rounds::has_sorted_pages) {
+        if self.rounds.is_some_and(RoundPlan::has_sorted_pages) {
             let whole = query.other::<Aggregation>(self.args.clone())?.request;
-            rows = whole.finish_page([selected, rows], is_opening, is_late)?;
+            rows = whole.finish_page([selected, rows], is_opening, is_timed_out)?;
         }
         // Every load parses the arguments again. To amortize that, size the batch to yield about as many bytes as the
         // arguments.
@@ -178,10 +178,10 @@ impl Searches {
         place: Place,
     ) -> Result<(Table, u64)> {
         let count = count.unwrap_or(cursor.count);
-        let is_late = &|| query.deadline.has_passed();
+        let is_timed_out = &|| query.deadline.has_passed();
         let mut page = cursor.rows.start_page();
         loop {
-            cursor.rows.fill(&mut page, count, is_late)?;
+            cursor.rows.fill(&mut page, count, is_timed_out)?;
             if page.len() == count {
                 return Ok((page, self.keep_cursor(cursor)?));
             }

@@ -26,7 +26,7 @@ impl Searches {
             return self.search_here(query, None, access);
         }
         let gather = |query: &Query| self.ask(query, place).map(|parts| query.request.page(parts));
-        if !query.request.wants_content() || !query.request.is_late_page() {
+        if !query.request.wants_content() || !query.request.is_deep_page() {
             return gather(query);
         }
         let for_keys = query.with(&[b"NOCONTENT"], query.patterns.clone())?;

@@ -71,17 +71,17 @@ impl Searches {
         loop {
             let written = query.request.wants_content().then(|| query.index.journal().follow());
             let (mut hits, matches) =
-                self.read_index(query, scope, access, |index, is_visible, is_late| {
+                self.read_index(query, scope, access, |index, is_visible, is_timed_out| {
                     let mut hits = index.search(
                         &query.request,
                         is_visible,
                         &|key| self.stored(query, key, access),
-                        is_late,
+                        is_timed_out,
                     )?;
                     if scope.is_none() {
                         hits = query.request.page(vec![hits]);
                     }
-                    let load = |written| self.load(query, &mut hits.hits, (index, written), access, is_late);
+                    let load = |written| self.load(query, &mut hits.hits, (index, written), access, is_timed_out);
                     written.as_ref().map(load).transpose().map(|matches| (hits, matches))
                 })?;
             let Some(mut matches) = matches.map(Vec::into_iter) else { return Ok(hits) };
@@ -218,7 +218,7 @@ impl Searches {
         hits: &mut [Hit],
         (snapshot, written): (&Index, &WrittenKeys<'_>),
         access: IndexAccess,
-        is_late: &dyn Fn() -> bool,
+        is_timed_out: &dyn Fn() -> bool,
     ) -> std::result::Result<Vec<bool>, search::Error> {
         let definition = &query.index.definition;
         let now_ms = data_clock::now_ms();
@@ -239,11 +239,11 @@ impl Searches {
                     matches.push(found.is_some());
                 }
             });
-            if is_late() {
+            if is_timed_out() {
                 return Err(search::Error::Timeout);
             }
             for (at, document) in changed {
-                matches[at] = snapshot.update_hit(&query.request, &mut hits[at], &document, is_late)?;
+                matches[at] = snapshot.update_hit(&query.request, &mut hits[at], &document, is_timed_out)?;
             }
         }
         Ok(matches)

@@ -48,10 +48,10 @@ impl Question for Profile {
         let mut steps = Vec::new();
         let mut times = Vec::new();
         let mut out = Vec::new();
-        let matches = searches.read_index(query, scope, access, |index, is_visible, is_late| {
+        let matches = searches.read_index(query, scope, access, |index, is_visible, is_timed_out| {
             let start = clock::monotonic();
             let end_phase = &mut || times.push(clock::monotonic() - start);
-            index.profile(request, is_visible, is_late, end_phase, &mut Reply::new(&mut steps, resp))
+            index.profile(request, is_visible, is_timed_out, end_phase, &mut Reply::new(&mut steps, resp))
         })?;
         let reply = &mut Reply::new(&mut out, resp);
         reply.map(6);

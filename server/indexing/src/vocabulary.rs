@@ -23,8 +23,8 @@ macro_rules! counts_terms {
                 scope: Option<&Scope<'_>>,
                 access: IndexAccess,
             ) -> Result<TermCounts> {
-                searches.read_index(query, scope, access, |index, is_visible, is_late| {
-                    query.request.count(index, is_visible, is_late)
+                searches.read_index(query, scope, access, |index, is_visible, is_timed_out| {
+                    query.request.count(index, is_visible, is_timed_out)
                 })
             }
 

@@ -1,7 +1,7 @@
 //! Aggregations and their expressions: an error has one line, and a node understands the rows of its shards.
 
 use keyspace::types::hash::HashValue;
-use search::{Aggregation, Definition, Document, Error, Hybrid, Index, Rows, Source};
+use search::{Aggregation, Definition, Document, Error, HybridSearch, Index, Rows, Source};
 use std::cell::Cell;
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ pub fn reply(input: &[u8]) -> Result<Vec<u8>, Error> {
     let definition = Arc::new(Definition::parse(&Vec::from_iter(SCHEMA.split(' ').map(str::as_bytes)))?);
     let args = Vec::from_iter(input.trim_ascii_end().split(|&byte| byte == b'\n'));
     if input.starts_with(b"SEARCH") {
-        return Hybrid::parse(&definition, &args).map(|_| Vec::new());
+        return HybridSearch::parse(&definition, &args).map(|_| Vec::new());
     }
     let aggregation = Aggregation::parse(&definition, &args)?;
     let calls = Cell::new(0);

@@ -1,12 +1,12 @@
 //! Assigns a column to each property, and decides whether to read it from the index or from the key.
 
-use crate::aggregate::inputs::{FromIndex, FromKey, Inputs, KeyInput};
-use crate::aggregate::needs::Need;
+use crate::aggregate::inputs::{IndexSource, KeySource, Inputs, KeyInput};
+use crate::aggregate::needs::FirstUse;
 use crate::aggregate::syntax::bare;
 use crate::aggregate::table::Column;
 use crate::aggregate::top::SortKey;
 use crate::arguments::{Args, Cursor};
-use crate::definition::{Definition, KeyType, Kind, Location};
+use crate::definition::{Definition, KeyType, FieldKind, Location};
 use crate::error::Error;
 use crate::limits;
 use std::collections::BTreeMap;
@@ -21,7 +21,7 @@ pub(super) struct Columns<'a> {
     pub list: Vec<Column>,
     by_name: BTreeMap<Vec<u8>, usize>,
     /// Properties that are not schema fields, such as `__key`.
-    pub special: BTreeMap<&'a [u8], FromIndex>,
+    pub special: BTreeMap<&'a [u8], IndexSource>,
     loads_all: bool,
     /// Whether the rows represent groups rather than documents.
     is_grouped: bool,
@@ -38,7 +38,7 @@ impl<'a> Columns<'a> {
             inputs: Inputs::default(),
             list: Vec::new(),
             by_name: BTreeMap::new(),
-            special: BTreeMap::from([(&b"__key"[..], FromIndex::Key)]),
+            special: BTreeMap::from([(&b"__key"[..], IndexSource::Key)]),
             loads_all: false,
             is_grouped: false,
             collected: 0,
@@ -54,16 +54,16 @@ impl<'a> Columns<'a> {
         Ok(self.list.len() - 1)
     }
 
-    pub(super) fn add_from_index(&mut self, column: Column, input: FromIndex) -> Result<usize, Error> {
+    pub(super) fn add_from_index(&mut self, column: Column, input: IndexSource) -> Result<usize, Error> {
         self.add(column).inspect(|&column| self.inputs.from_index.push((column, input)))
     }
 
-    pub(super) fn add_from_key(&mut self, column: Column, from: FromKey) -> Result<usize, Error> {
+    pub(super) fn add_from_key(&mut self, column: Column, from: KeySource) -> Result<usize, Error> {
         if self.is_grouped {
             return Err(Error::LoadAfterGroups);
         }
         self.add(column)
-            .inspect(|&column| self.inputs.from_key.push(KeyInput { column, from, need: Need::default() }))
+            .inspect(|&column| self.inputs.from_key.push(KeyInput { column, from, need: FirstUse::default() }))
     }
 
     /// Returns the column in which APPLY stores a property.
@@ -109,7 +109,7 @@ impl<'a> Columns<'a> {
         for name in self.normalized.clone().into_keys() {
             self.load(&name, &name)?;
         }
-        self.add_from_key(Column::Pairs, FromKey::All).map(drop)
+        self.add_from_key(Column::Pairs, KeySource::All).map(drop)
     }
 
     /// Adds a column that is read from the document. With `wants_original`, a SORTABLE field is read from the index
@@ -123,18 +123,18 @@ impl<'a> Columns<'a> {
         let (location, is_numeric) = match self.definition.field(identifier) {
             Some((place, field)) => {
                 let is_in_index = match (field.kind, key_type) {
-                    (Kind::Geo | Kind::Vector { .. }, _) => false,
-                    (Kind::Numeric, KeyType::Hash) => true,
+                    (FieldKind::Geo | FieldKind::Vector { .. }, _) => false,
+                    (FieldKind::Numeric, KeyType::Hash) => true,
                     (_, KeyType::Hash) => field.is_sortable && (field.is_unnormalized || !wants_original),
                     (_, KeyType::Json) => field.is_sortable && field.is_unnormalized && !wants_original,
                 };
                 if is_in_index {
-                    if field.kind != Kind::Numeric && !field.is_unnormalized {
+                    if field.kind != FieldKind::Numeric && !field.is_unnormalized {
                         self.normalized.insert(name.to_vec(), self.list.len());
                     }
-                    return self.add_from_index(column, FromIndex::Field(place));
+                    return self.add_from_index(column, IndexSource::Field(place));
                 }
-                (field.location.clone(), field.kind == Kind::Numeric)
+                (field.location.clone(), field.kind == FieldKind::Numeric)
             }
             None => match Location::parse(identifier, key_type) {
                 Ok(location) if key_type == KeyType::Hash || identifier.starts_with(b"$") => {
@@ -145,10 +145,10 @@ impl<'a> Columns<'a> {
             },
         };
         if !self.shows_arrays {
-            return self.add_from_key(column, FromKey::Field { location, is_numeric });
+            return self.add_from_key(column, KeySource::Field { location, is_numeric });
         }
-        self.add_from_key(column, FromKey::Matches(location.clone()))?;
-        let first = self.add_from_key(Column::Hidden, FromKey::Field { location, is_numeric })?;
+        self.add_from_key(column, KeySource::Matches(location.clone()))?;
+        let first = self.add_from_key(Column::Hidden, KeySource::Field { location, is_numeric })?;
         self.by_name.insert(name.to_vec(), first);
         Ok(first)
     }

@@ -4,9 +4,9 @@ mod columns;
 mod reduce;
 
 use super::groups::Grouping;
-use super::inputs::{FromIndex, FromKey};
-use super::stage::{End, Stage, Step};
-use super::syntax::{Clause, Reduce, Syntax, alias, bare};
+use super::inputs::{IndexSource, KeySource};
+use super::stage::{StageEnd, Stage, Step};
+use super::syntax::{Clause, ReduceClause, AggregateArgs, alias, bare};
 use super::table::Column;
 use super::top::{Selection, SortKey};
 use super::{Aggregation, needs};
@@ -36,7 +36,7 @@ struct Planner<'a> {
     steps: Vec<Step>,
 }
 
-pub(super) fn plan(definition: &Definition, mut syntax: Syntax<'_>) -> Result<Aggregation, Error> {
+pub(super) fn plan(definition: &Definition, mut syntax: AggregateArgs<'_>) -> Result<Aggregation, Error> {
     let round = syntax.round.take();
     let syntax = &syntax;
     let request = Request::parse(definition, &syntax.search)?;
@@ -74,7 +74,7 @@ pub(super) fn plan(definition: &Definition, mut syntax: Syntax<'_>) -> Result<Ag
         .schedule(&needs::of_columns(&stages, |column| !matches!(columns.get(column), Some(Column::Hidden))));
     let args_for_keys = (syntax.cursor.is_some() && has_independent_rows && !inputs.from_key.is_empty())
         .then(|| syntax.search.iter().copied().chain([&b"LOAD"[..], b"1", b"__key"]).collect());
-    let is_counted = syntax.is_counted || matches!(stages[0].end, End::Select(Selection { end: 0, .. }));
+    let is_counted = syntax.is_counted || matches!(stages[0].end, StageEnd::Select(Selection { end: 0, .. }));
     let mut whole = Aggregation {
         request,
         inputs,
@@ -93,7 +93,7 @@ pub(super) fn plan(definition: &Definition, mut syntax: Syntax<'_>) -> Result<Ag
     Ok(whole)
 }
 
-fn has_default_limit(syntax: &Syntax<'_>) -> bool {
+fn has_default_limit(syntax: &AggregateArgs<'_>) -> bool {
     let mut last = syntax.clauses.iter().rev().take_while(|clause| !matches!(clause, Clause::Group(..)));
     (syntax.fused.is_some() || last.clone().any(|clause| matches!(clause, Clause::Sort(..))))
         && !last.any(|clause| matches!(clause, Clause::Sort(_, Some(_)) | Clause::Limit { .. }))
@@ -102,18 +102,18 @@ fn has_default_limit(syntax: &Syntax<'_>) -> bool {
 
 impl<'a> Planner<'a> {
     /// Adds the implicit columns (scores and distances) and the implicit sort for KNN or FT.HYBRID.
-    fn begin(&mut self, request: &'a Request, syntax: &Syntax<'a>) -> Result<(), Error> {
+    fn begin(&mut self, request: &'a Request, syntax: &AggregateArgs<'a>) -> Result<(), Error> {
         for (place, to) in request.query.similarities().enumerate() {
             if let Some(name) = &to.alias {
-            self.show(name, FromIndex::Distance(place))?;
+            self.show(name, IndexSource::Distance(place))?;
             }
         }
         if syntax.adds_scores {
-            self.show(b"__score", FromIndex::Score)?;
+            self.show(b"__score", IndexSource::Score)?;
         }
         // Each shard finds its own K neighbors, so select the global top K before any other step.
         if let Some(knn) = &request.query.knn {
-            self.sort_by(FromIndex::Distance(0), knn.k)?;
+            self.sort_by(IndexSource::Distance(0), knn.k)?;
         }
         let Some((names, ranked)) = syntax.fused.and_then(<[_]>::split_first_chunk::<3>) else {
             return Ok(());
@@ -124,7 +124,7 @@ impl<'a> Planner<'a> {
         }
         self.columns
             .special
-            .extend([&b"__score"[..], b"__combined_score"].map(|name| (name, FromIndex::Fused(2))));
+            .extend([&b"__score"[..], b"__combined_score"].map(|name| (name, IndexSource::Fused(2))));
         if !syntax.clauses.iter().any(|clause| matches!(clause, Clause::Load(_) | Clause::LoadAll)) {
             self.columns.find(b"__key")?;
             if names[2].is_empty() {
@@ -132,19 +132,19 @@ impl<'a> Planner<'a> {
             }
         }
         for (place, name) in names.iter().enumerate().filter(|(_, name)| !name.is_empty()) {
-            self.show(name, FromIndex::Fused(place))?;
+            self.show(name, IndexSource::Fused(place))?;
         }
-        self.sort_by(FromIndex::Fused(3), usize::MAX)
+        self.sort_by(IndexSource::Fused(3), usize::MAX)
     }
 
-    fn show(&mut self, name: &'a [u8], input: FromIndex) -> Result<(), Error> {
+    fn show(&mut self, name: &'a [u8], input: IndexSource) -> Result<(), Error> {
         self.columns.special.insert(name, input);
         self.columns.find(name).map(drop)
     }
 
-    fn sort_by(&mut self, input: FromIndex, end: usize) -> Result<(), Error> {
+    fn sort_by(&mut self, input: IndexSource, end: usize) -> Result<(), Error> {
         let column = self.columns.add_from_index(Column::Hidden, input)?;
-        self.end_stage(End::Select(Selection::first(end, vec![SortKey { column, is_descending: false }])))
+        self.end_stage(StageEnd::Select(Selection::first(end, vec![SortKey { column, is_descending: false }])))
     }
 
     fn add(&mut self, clause: &Clause<'_>) -> Result<(), Error> {
@@ -179,7 +179,7 @@ impl<'a> Planner<'a> {
         Expression::parse(text, &mut |name| match name {
             Name::Property(name) => self.columns.find(name).map(Operand::Column),
             Name::MatchedTerms => {
-                self.columns.add_from_key(Column::Hidden, FromKey::MatchedTerms).map(Operand::Column)
+                self.columns.add_from_key(Column::Hidden, KeySource::MatchedTerms).map(Operand::Column)
             }
             Name::Parameter(name) => {
                 let value = *self.parameters.get(name).ok_or_else(|| Error::NoParameter(name.into()))?;
@@ -198,7 +198,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn group(&mut self, keys: Args<'_>, reducers: &[Reduce<'_>]) -> Result<(), Error> {
+    fn group(&mut self, keys: Args<'_>, reducers: &[ReduceClause<'_>]) -> Result<(), Error> {
         if reducers.len() > limits::REDUCERS {
             return Err(Error::Limit { what: "reducers", limit: limits::REDUCERS });
         }
@@ -210,37 +210,37 @@ impl<'a> Planner<'a> {
                 .map(|reduce| reduce.plan(&mut self.columns))
                 .collect::<Result<_, _>>()?,
         };
-        self.end_stage(End::Group(grouping))?;
+        self.end_stage(StageEnd::Group(grouping))?;
         self.set_widths();
-        self.columns.group(keys.map(Vec::from).chain(reducers.iter().map(Reduce::property)))
+        self.columns.group(keys.map(Vec::from).chain(reducers.iter().map(ReduceClause::property)))
     }
 
     fn sort(&mut self, keys: Args<'_>, max: usize) -> Result<(), Error> {
         let keys = self.columns.sort_keys(keys)?;
         match &mut self.stages[..] {
             // A LIMIT on unordered rows may keep any of them, so merge the sort into it and keep the top rows.
-            [Stage { end: End::Select(limit), .. }]
-            | [.., Stage { end: End::Group(_), .. }, Stage { end: End::Select(limit), .. }]
+            [Stage { end: StageEnd::Select(limit), .. }]
+            | [.., Stage { end: StageEnd::Group(_), .. }, Stage { end: StageEnd::Select(limit), .. }]
                 if limit.keys.is_empty() && self.steps.is_empty() =>
             {
                 (limit.keys, limit.end) = (keys, limit.end.min(limit.start.saturating_add(max)));
                 Ok(())
             }
-            _ => self.end_stage(End::Select(Selection::first(max, keys))),
+            _ => self.end_stage(StageEnd::Select(Selection::first(max, keys))),
         }
     }
 
     fn limit(&mut self, start: usize, end: usize) -> Result<(), Error> {
         // The previous stage does not need to keep more rows than this one uses.
-        if let Some(Stage { end: End::Select(before), .. }) = self.stages.last_mut()
+        if let Some(Stage { end: StageEnd::Select(before), .. }) = self.stages.last_mut()
             && !self.steps.iter().any(|step| matches!(step, Step::Filter(_)))
         {
             before.end = before.end.min(before.start.saturating_add(end));
         }
-        self.end_stage(End::Select(Selection { start, ..Selection::first(end, Vec::new()) }))
+        self.end_stage(StageEnd::Select(Selection { start, ..Selection::first(end, Vec::new()) }))
     }
 
-    fn end_stage(&mut self, end: End) -> Result<(), Error> {
+    fn end_stage(&mut self, end: StageEnd) -> Result<(), Error> {
         if self.stages.len() == limits::STAGES {
             return Err(Error::Limit { what: "steps with GROUPBY, SORTBY or LIMIT", limit: limits::STAGES });
         }

@@ -1,8 +1,8 @@
 //! Parses the arguments of a REDUCE clause.
 
 use super::columns::Columns;
-use crate::aggregate::reducers::{Reducer, Shape};
-use crate::aggregate::syntax::{Reduce, bare};
+use crate::aggregate::reducers::{Reducer, PickOutput};
+use crate::aggregate::syntax::{ReduceClause, bare};
 use crate::aggregate::table::Column;
 use crate::aggregate::top::{Selection, SortKey};
 use crate::arguments::{Cursor, keyword};
@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 /// The maximum length of a COLLECT field name. Names are copied into every entry.
 const COLLECTED_NAME_MAX_BYTES: usize = 256;
 
-impl Reduce<'_> {
+impl ReduceClause<'_> {
     pub(super) fn property(&self) -> Vec<u8> {
         self.name.map(Vec::from).unwrap_or_else(|| {
             let args = self.args.iter().map(|arg| bare(arg)).collect::<Vec<_>>().join(&b',');
@@ -41,13 +41,13 @@ impl Reduce<'_> {
                     cursor.count("RANDOM_SAMPLE")?,
                     vec![SortKey { column: 1, is_descending: false }],
                 ),
-                shape: Shape::Sample,
+                shape: PickOutput::Sample,
             },
             "FIRST_VALUE" => {
                 let value = column()?;
                 let by =
                     if cursor.0.len() > 1 && cursor.flag("BY") { std::mem::take(&mut cursor.0) } else { &[] };
-                pick(vec![value], Selection::first(1, columns.sort_keys(by)?), Shape::FirstValue)
+                pick(vec![value], Selection::first(1, columns.sort_keys(by)?), PickOutput::FirstValue)
             }
             "COLLECT" => collect(&mut cursor, columns)?,
             _ => return Err(Error::UnknownReducer(self.function.into())),
@@ -57,7 +57,7 @@ impl Reduce<'_> {
 }
 
 /// Creates a [`Reducer::Pick`], appending the sort columns to the picked columns.
-fn pick(mut columns: Vec<usize>, mut selection: Selection, shape: Shape) -> Reducer {
+fn pick(mut columns: Vec<usize>, mut selection: Selection, shape: PickOutput) -> Reducer {
     for key in &mut selection.keys {
         columns.push(std::mem::replace(&mut key.column, columns.len()));
     }
@@ -95,5 +95,5 @@ fn collect(cursor: &mut Cursor<'_>, columns: &mut Columns<'_>) -> Result<Reducer
             _ => return Err(Error::UnknownArgument(option.into())),
         }
     }
-    Ok(pick(picked, selection, Shape::Maps(names)))
+    Ok(pick(picked, selection, PickOutput::Maps(names)))
 }

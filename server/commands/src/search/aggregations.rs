@@ -8,7 +8,7 @@ use crate::common::readable_patterns;
 use indexing::{Cursor, CursorOwner, Deadline, Place, Query, SearchError, Searches};
 use os::clock;
 use protocol::{ArgVec, Reply, Resp};
-use search::{Aggregation, Hybrid, Table};
+use search::{Aggregation, HybridSearch, Table};
 use std::sync::Arc;
 use store::LiveIndex;
 
@@ -47,9 +47,9 @@ pub(crate) fn hybrid_query(
     cx: &mut Cx<'_>,
     args: &mut Args<'_>,
     index: Arc<LiveIndex>,
-) -> Result<Query<Hybrid>, ReplyError> {
+) -> Result<Query<HybridSearch>, ReplyError> {
     let patterns = readable_patterns(cx, args);
-    let request = Hybrid::parse(&index.definition, &args.rest().collect::<Vec<_>>()).map_err(refusal)?;
+    let request = HybridSearch::parse(&index.definition, &args.rest().collect::<Vec<_>>()).map_err(refusal)?;
     Ok(Query {
         deadline: deadline(cx, request.timeout_ms),
         index,
@@ -61,7 +61,7 @@ pub(crate) fn hybrid_query(
 
 pub(crate) fn reply_hybrid(
     searches: &Searches,
-    query: &Query<Hybrid>,
+    query: &Query<HybridSearch>,
     place: Place,
     out: &mut Vec<u8>,
     resp: Resp,
@@ -78,7 +78,7 @@ fn hybrid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let user = owner(cx);
     let resp = cx.reply.resp;
     run(cx, &query.index.clone(), move |searches, place, out| {
-        let is_late = &|| query.deadline.has_passed();
+        let is_timed_out = &|| query.deadline.has_passed();
         let Some(options) = query.request.cursor else {
             return reply_hybrid(searches, &query, place, out, resp);
         };
@@ -88,7 +88,7 @@ fn hybrid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         reply.map(3);
         let mut last_id = None;
         for (search, name) in ["SEARCH", "VSIM"].into_iter().enumerate() {
-            let table = query.request.table(search, &pages[search], is_late)?;
+            let table = query.request.table(search, &pages[search], is_timed_out)?;
             reply.simple(name);
             let close_first =
                 |_: &SearchError| drop(last_id.map(|id| searches.take_cursor(&query, &user, id)));

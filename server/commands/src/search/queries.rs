@@ -117,10 +117,10 @@ fn spell_check(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let excluded = query.request.excluded.iter().map(dictionary).collect::<Result<Vec<_>, _>>()?;
     run(cx, &query.index.clone(), move |searches, place, out| {
         let shards = searches.ask(&query, place)?;
-        let is_late = || query.deadline.has_passed();
+        let is_timed_out = || query.deadline.has_passed();
         let included = Vec::from_iter(included.iter().flat_map(|list| list.terms()));
         let is_excluded = |word: &[u8]| excluded.iter().any(|list| list.contains(word));
-        Ok(query.request.reply(shards, &included, &is_excluded, &is_late, out, is_resp3)?)
+        Ok(query.request.reply(shards, &included, &is_excluded, &is_timed_out, out, is_resp3)?)
     })
 }
 

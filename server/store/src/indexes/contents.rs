@@ -9,7 +9,7 @@ use arc_swap::ArcSwap;
 use foldhash::HashSet;
 use os::work_memory::{Charge, QUEUED};
 use parking_lot::{Mutex, MutexGuard};
-use search::{Definition, Document, Index, Merges};
+use search::{Definition, Document, Index, MergeScheduler};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
@@ -34,7 +34,7 @@ pub struct IndexContents {
     pub(super) written: Mutex<HashSet<Box<[u8]>>>,
     /// Held while changes are taken from the queue, analyzed and applied.
     applying: Mutex<()>,
-    merges: Mutex<Merges>,
+    merges: Mutex<MergeScheduler>,
     may_merge: AtomicBool,
     /// The total [`Document::growth_bytes`] applied since the last merge step.
     unmerged_bytes: AtomicUsize,
@@ -227,9 +227,9 @@ impl IndexContents {
         true
     }
 
-    /// Merges `budget` bytes of input, within the limits passed to [`Merges::begin`]. Returns false if the work ran out
+    /// Merges `budget` bytes of input, within the limits passed to [`MergeScheduler::begin`]. Returns false if the work ran out
     /// first.
-    fn merge(&self, merges: &mut Merges, mut budget: usize, limit_bytes: usize, join_bytes: usize) -> bool {
+    fn merge(&self, merges: &mut MergeScheduler, mut budget: usize, limit_bytes: usize, join_bytes: usize) -> bool {
         while budget > 0 && merges.begin(&self.snapshot(), limit_bytes, join_bytes) {
             self.merge_shares.charge(|| {
                 if let Some(complete) = merges.advance(&mut budget) {
