@@ -1,14 +1,14 @@
 //! Runs FT.AGGREGATE and the searches of FT.HYBRID.
 
-use crate::question::{Place, Query, Question, Scope, pattern_options};
-use crate::{Result, SearchError, Searches};
+use crate::question::{SearchTarget, Query, ShardRequest, Scope, pattern_options};
+use crate::{Result, SearchError, SearchService};
 use config::Settings;
 use os::random;
 use search::{Aggregation, Args, Definition, Hits, HybridSearch, NodeOptions, RoundPlan, Rows, Source, Table};
 use std::cell::Cell;
 use store::IndexAccess;
 
-impl Question for Aggregation {
+impl ShardRequest for Aggregation {
     const NAME: &str = "AGGREGATE";
     const HAS_DIALECT: bool = true;
     type Part = Rows;
@@ -32,7 +32,7 @@ impl Question for Aggregation {
     }
 
     fn answer(
-        searches: &Searches,
+        searches: &SearchService,
         query: &Query<Self>,
         scope: Option<&Scope<'_>>,
         access: IndexAccess,
@@ -70,8 +70,8 @@ impl Question for Aggregation {
     }
 }
 
-impl Searches {
-    pub fn aggregate(&self, query: &Query<Aggregation>, place: Place) -> Result<Table> {
+impl SearchService {
+    pub fn aggregate(&self, query: &Query<Aggregation>, place: SearchTarget) -> Result<Table> {
         if let Some(rounds) = query.request.rounds {
             match self.aggregate_in(rounds, query, place) {
                 Ok(Some(table)) => return Ok(table),
@@ -87,7 +87,7 @@ impl Searches {
         &self,
         rounds: RoundPlan,
         query: &Query<Aggregation>,
-        place: Place,
+        place: SearchTarget,
     ) -> Result<Option<Table>> {
         let is_timed_out = &|| query.deadline.has_passed();
         let selected = self.aggregate(&query.other(rounds.select_args(&query.args))?, place)?;
@@ -97,12 +97,12 @@ impl Searches {
     }
 
     /// Returns the hits of SEARCH and of VSIM.
-    pub fn search_both(&self, query: &Query<HybridSearch>, place: Place) -> Result<[Hits; 2]> {
+    pub fn search_both(&self, query: &Query<HybridSearch>, place: SearchTarget) -> Result<[Hits; 2]> {
         let [text, vector] = query.request.searches.clone();
         Ok([self.search(&query.other(text)?, place)?, self.search(&query.other(vector)?, place)?])
     }
 
-    pub fn hybrid(&self, query: &Query<HybridSearch>, place: Place) -> Result<Table> {
+    pub fn hybrid(&self, query: &Query<HybridSearch>, place: SearchTarget) -> Result<Table> {
         let args = query.request.fuse(&self.search_both(query, place)?, &|| query.deadline.has_passed())?;
         self.aggregate(&query.other(args)?, place)
     }

@@ -1,6 +1,6 @@
 //! Requests to other nodes' client ports. Connections authenticate with `masteruser` and `masterauth`, like replicas.
 
-use crate::{Deadline, Result, SearchError, Searches};
+use crate::{Deadline, Result, SearchError, SearchService};
 use cluster::Routing;
 use cluster_bus::{NodeId, RouteNode};
 use os::{Socket, log};
@@ -16,7 +16,7 @@ pub(crate) const IDLE_MAX_MS: i64 = 30_000;
 
 /// The node that a call goes to.
 struct Callee<'p> {
-    searches: &'p Searches,
+    searches: &'p SearchService,
     id: NodeId,
     host: String,
     port: u16,
@@ -35,7 +35,7 @@ pub(crate) struct Call<'p> {
     repeatable: Option<Vec<u8>>,
 }
 
-impl Searches {
+impl SearchService {
     /// Sends a command, which must be safe to run twice. Errors are reported by [`Call::reply`].
     pub(crate) fn send<'p>(&'p self, node: &RouteNode, command: &[u8], deadline: &'p Deadline) -> Call<'p> {
         let host = node.address.ip.as_str().to_owned();

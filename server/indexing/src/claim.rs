@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// The slots that this node searches and the nodes to query, derived from one routing table.
-pub(crate) struct Claim {
+pub(crate) struct SlotCoverage {
     pub routing: Arc<Routing>,
     /// The slots of this node's shard, except those that it is handing over: the target may already accept writes for them.
     pub slots: SlotSet,
@@ -19,8 +19,8 @@ pub(crate) struct Claim {
     assigned: usize,
 }
 
-impl Claim {
-    fn of(routing: Arc<Routing>) -> Claim {
+impl SlotCoverage {
+    fn of(routing: Arc<Routing>) -> SlotCoverage {
         let is_served = |&slot: &Slot| {
             routing.is_in_my_shard(slot) && !routing.held.contains(slot) && !routing.stranded.contains(slot)
         };
@@ -28,7 +28,7 @@ impl Claim {
         let owners: Vec<u16> = Slot::all().filter_map(|slot| routing.owner_index(slot)).collect();
         let assigned = owners.len();
         let owners = BTreeSet::from_iter(owners);
-        Claim { ranges: slots.ranges(), slots, owners, assigned, routing }
+        SlotCoverage { ranges: slots.ranges(), slots, owners, assigned, routing }
     }
 
     /// Whether the ranges are disjoint, and their total size equals the number of assigned slots.
@@ -39,14 +39,14 @@ impl Claim {
     }
 }
 
-/// Caches the [`Claim`] for the most recent routing table.
+/// Caches the [`SlotCoverage`] for the most recent routing table.
 #[derive(Default)]
-pub(crate) struct Claims(Mutex<Option<Arc<Claim>>>);
+pub(crate) struct CoverageCache(Mutex<Option<Arc<SlotCoverage>>>);
 
-impl Claims {
-    pub(crate) fn of(&self, routing: Arc<Routing>) -> Arc<Claim> {
+impl CoverageCache {
+    pub(crate) fn of(&self, routing: Arc<Routing>) -> Arc<SlotCoverage> {
         let mut last = self.0.lock();
         last.take_if(|claim| !Arc::ptr_eq(&claim.routing, &routing));
-        last.get_or_insert_with(|| Arc::new(Claim::of(routing))).clone()
+        last.get_or_insert_with(|| Arc::new(SlotCoverage::of(routing))).clone()
     }
 }

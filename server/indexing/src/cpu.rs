@@ -25,7 +25,7 @@ pub(crate) fn count_other_node(nanos: u64) {
 
 /// Runs this node's part of a search. On failure, the other shards' responses are never read, so each is assumed to
 /// have used the same CPU time as this node.
-pub(crate) fn beside_shards<T, E>(others: usize, part: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
+pub(crate) fn run_local_part<T, E>(others: usize, part: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
     let before = thread_cpu_nanos();
     part().inspect_err(|_| count_other_node((thread_cpu_nanos() - before) * others as u64))
 }

@@ -1,8 +1,8 @@
 //! Cursors for reading results page by page. A cursor exists only on the node that opened it.
 
 use crate::memory_limit::MemoryLimit;
-use crate::question::{Place, Query};
-use crate::{Result, SearchError, Searches};
+use crate::question::{SearchTarget, Query};
+use crate::{Result, SearchError, SearchService};
 use os::work_memory::{Charge, QUEUED};
 use os::{clock, random};
 use parking_lot::Mutex;
@@ -36,7 +36,7 @@ pub struct Cursor {
     /// The key patterns that the user could read when the cursor was opened.
     patterns: Option<Vec<Box<[u8]>>>,
     rows: Table,
-    unread: Option<Unread>,
+    unread: Option<PendingDocuments>,
     count: usize,
     max_idle_ms: u64,
     /// When the cursor was last used, on the steady clock.
@@ -45,7 +45,7 @@ pub struct Cursor {
 }
 
 /// The matching documents whose rows have not been loaded yet.
-struct Unread {
+struct PendingDocuments {
     /// Document references, or plain keys if `rounds` is `None`.
     documents: Table,
     /// The batch being loaded. It is kept until the load succeeds, so that it can be retried.
@@ -57,7 +57,7 @@ struct Unread {
     batch: usize,
 }
 
-impl Unread {
+impl PendingDocuments {
     fn is_empty(&self) -> bool {
         self.documents.is_empty() && self.next.is_empty()
     }
@@ -69,11 +69,11 @@ impl Unread {
     /// Loads the rows for at least `count` more documents. If fetching them fails, they remain pending.
     fn load<Q>(
         &mut self,
-        searches: &Searches,
+        searches: &SearchService,
         query: &Query<Q>,
         count: usize,
         is_opening: bool,
-        place: Place,
+        place: SearchTarget,
     ) -> Result<Table> {
         let is_timed_out = &|| query.deadline.has_passed();
         self.documents.fill(&mut self.next, count.max(self.batch), is_timed_out)?;
@@ -137,19 +137,19 @@ impl Cursor {
     }
 }
 
-impl Searches {
+impl SearchService {
     pub fn open_cursor(
         &self,
         query: &Query<Aggregation>,
         user: &CursorOwner,
         options: CursorOptions,
-        place: Place,
+        place: SearchTarget,
     ) -> Result<Cursor> {
         let with_rows = || Ok(Cursor::new(query, user, options, self.aggregate(query, place)?));
         let with_documents = |args, rounds| {
             let mut documents = self.aggregate(&query.other(args)?, place)?;
             let cursor = Cursor::new(query, user, options, documents.start_page());
-            let unread = Unread {
+            let unread = PendingDocuments {
                 documents,
                 next: Table::default(),
                 rounds,
@@ -175,7 +175,7 @@ impl Searches {
         mut cursor: Cursor,
         query: &Query<Q>,
         count: Option<usize>,
-        place: Place,
+        place: SearchTarget,
     ) -> Result<(Table, u64)> {
         let count = count.unwrap_or(cursor.count);
         let is_timed_out = &|| query.deadline.has_passed();

@@ -4,9 +4,9 @@
 //! To avoid that, a first search finds only the page's keys. A second search, restricted to those keys, loads their
 //! content.
 
-use crate::local::REPETITIONS;
-use crate::question::{Place, Query};
-use crate::{Result, SearchError, Searches, patterns};
+use crate::local::MAX_RETRIES;
+use crate::question::{SearchTarget, Query};
+use crate::{Result, SearchError, SearchService, patterns};
 use search::{Hit, Hits};
 
 impl Query {
@@ -19,10 +19,10 @@ impl Query {
     }
 }
 
-impl Searches {
+impl SearchService {
     /// Returns the page of FT.SEARCH.
-    pub fn search(&self, query: &Query, place: Place) -> Result<Hits> {
-        if let Place::Here(access) = place {
+    pub fn search(&self, query: &Query, place: SearchTarget) -> Result<Hits> {
+        if let SearchTarget::Here(access) = place {
             return self.search_here(query, None, access);
         }
         let gather = |query: &Query| self.ask(query, place).map(|parts| query.request.page(parts));
@@ -30,7 +30,7 @@ impl Searches {
             return gather(query);
         }
         let for_keys = query.with(&[b"NOCONTENT"], query.patterns.clone())?;
-        let mut repetitions = 0..REPETITIONS;
+        let mut repetitions = 0..MAX_RETRIES;
         loop {
             let page = gather(&for_keys)?;
             if page.hits.is_empty() {

@@ -1,7 +1,7 @@
 //! Runs searches off the IO threads, on this node or across all shards, and distributes index definitions in a cluster.
 //!
-//! Start with [`Searches`], which owns the thread pools and cursors. A [`Query`] is a parsed command together with its
-//! index and deadline. Each kind of command implements [`Question`].
+//! Start with [`SearchService`], which owns the thread pools and cursors. A [`Query`] is a parsed command together with its
+//! index and deadline. Each kind of command implements [`ShardRequest`].
 //!
 //! ```text
 //!  FT.SEARCH ─▶ a thread `search` ─▶ local ────────────────────────────────────────▶ reply by mail
@@ -43,7 +43,7 @@ pub use memory_limit::MemoryLimit;
 pub use messages::write_info;
 pub use profile::Profile;
 pub use purge::is_quick_to_purge;
-pub use question::{Place, Query, Question, Scope, pattern_options};
+pub use question::{SearchTarget, Query, ShardRequest, Scope, pattern_options};
 
 use cluster::Cluster;
 use config::Config;
@@ -66,12 +66,12 @@ const GATHER_THREADS_MAX: usize = 32;
 /// How often the indexer checks all indexes for expired keys, and for scans that ran out of memory.
 const INDEXER_TICK: Duration = Duration::from_secs(1);
 /// How long the indexer lets changes accumulate after it has done work. Otherwise, every write would have to wake it.
-const INDEXER_NAP: Duration = Duration::from_millis(1);
+const INDEXER_BATCH_DELAY: Duration = Duration::from_millis(1);
 /// The number of steps that the indexer spends on one index before moving to the next.
 const INDEXER_STEPS: usize = 32;
 
 /// Runs this node's searches and background indexing.
-pub struct Searches {
+pub struct SearchService {
     data: Arc<Dataset>,
     config: Arc<Config>,
     stats: Arc<Stats>,
@@ -84,28 +84,28 @@ pub struct Searches {
     helping: Pool,
     tls: Arc<Tls>,
     idle: IdleConnections<Socket>,
-    claims: claim::Claims,
+    claims: claim::CoverageCache,
     cursors: cursors::Cursors,
     sent: spread::SentChecksums,
-    turns: turns::Turns,
+    turns: turns::ChangeCoordinator,
     started: Once,
 }
 
 /// Whether a job runs locally or mostly waits for other nodes. This selects its thread pool.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Reach {
+pub enum JobKind {
     ThisNode,
     OtherNodes,
 }
 
-impl Searches {
+impl SearchService {
     pub fn new(
         shared: &Shared,
         data: Arc<Dataset>,
         tls: Arc<Tls>,
         cluster: Option<Arc<Cluster>>,
-    ) -> Searches {
-        Searches {
+    ) -> SearchService {
+        SearchService {
             searching: Pool::new("search", || {
                 std::thread::available_parallelism().map_or(1, usize::from).max(2)
             }),
@@ -116,7 +116,7 @@ impl Searches {
             claims: Default::default(),
             cursors: Default::default(),
             sent: Default::default(),
-            turns: turns::Turns::new(),
+            turns: turns::ChangeCoordinator::new(),
             started: Once::new(),
             data,
             config: shared.config.clone(),
@@ -175,7 +175,7 @@ impl Searches {
             let has_worked = !names.is_empty();
             match (has_worked, std::mem::replace(&mut was_busy, has_worked)) {
                 (true, _) => {}
-                (false, true) => std::thread::sleep(INDEXER_NAP),
+                (false, true) => std::thread::sleep(INDEXER_BATCH_DELAY),
                 (false, false) => std::thread::park_timeout(INDEXER_TICK),
             }
         }
@@ -217,15 +217,15 @@ impl Searches {
     /// [`Wait::Search`](session::Wait::Search).
     pub fn submit(
         self: &Arc<Self>,
-        reach: Reach,
+        reach: JobKind,
         index: Option<&LiveIndex>,
         session: &Session,
-        job: impl FnOnce(&Searches, &mut Vec<u8>) -> Result<()> + Send + 'static,
+        job: impl FnOnce(&SearchService, &mut Vec<u8>) -> Result<()> + Send + 'static,
     ) -> Result<()> {
         let searches = self.clone();
         let client = session.id();
         let thread = session.thread();
-        let pool = if reach == Reach::ThisNode { &self.searching } else { &self.gathering };
+        let pool = if reach == JobKind::ThisNode { &self.searching } else { &self.gathering };
         // A job without an index changes the catalog or deletes keys, and a later WAIT must cover that.
         let writes = index.is_none();
         // A CPU-limited user gets separate queues, so that other users do not wait behind that user's searches.

@@ -1,7 +1,7 @@
 //! Searches this node's keys.
 
-use crate::question::{Query, Question, Scope, pattern_options};
-use crate::{Deadline, Reach, Result, SearchError, Searches, patterns};
+use crate::question::{Query, ShardRequest, Scope, pattern_options};
+use crate::{Deadline, JobKind, Result, SearchError, SearchService, patterns};
 use config::Settings;
 use os::data_clock;
 use protocol::Slot;
@@ -13,13 +13,13 @@ use std::sync::Arc;
 use store::{IndexAccess, RequiredFields, LiveIndex, WrittenKeys, with_source};
 
 /// The maximum number of retries when a hit stops matching before its content is read.
-pub(crate) const REPETITIONS: usize = 2;
+pub(crate) const MAX_RETRIES: usize = 2;
 /// The number of hits read each time the gate is locked.
 const STEP_HITS: usize = 64;
 /// FT.INFO waits this long for pending changes.
 const STATS_PATIENCE_MS: u64 = 100;
 
-impl Question for Request {
+impl ShardRequest for Request {
     const NAME: &str = "SEARCH";
     const HAS_DIALECT: bool = true;
     type Part = Hits;
@@ -44,7 +44,7 @@ impl Question for Request {
         self.needs_only(definition, count)
     }
 
-    fn answer(searches: &Searches, query: &Query, scope: Option<&Scope<'_>>, access: IndexAccess) -> Result<Hits> {
+    fn answer(searches: &SearchService, query: &Query, scope: Option<&Scope<'_>>, access: IndexAccess) -> Result<Hits> {
         searches.search_here(query, scope, access)
     }
 
@@ -57,7 +57,7 @@ impl Question for Request {
     }
 }
 
-impl Searches {
+impl SearchService {
     /// Searches an index and loads the hits' content. The returned content always matches the query.
     ///
     /// With a scope, returns every hit that could be on the merged page. Without one, returns the final page.
@@ -67,7 +67,7 @@ impl Searches {
         scope: Option<&Scope<'_>>,
         access: IndexAccess,
     ) -> Result<Hits> {
-        let mut repetitions = 0..REPETITIONS;
+        let mut repetitions = 0..MAX_RETRIES;
         loop {
             let written = query.request.wants_content().then(|| query.index.journal().follow());
             let (mut hits, matches) =
@@ -135,7 +135,7 @@ impl Searches {
     }
 
     /// Waits until all earlier writes are indexed for the fields that the query needs. Returns the number of changes.
-    fn catch_up_for<Q: Question>(
+    fn catch_up_for<Q: ShardRequest>(
         &self,
         query: &Query<Q>,
         scope: Option<&Scope<'_>>,
@@ -175,7 +175,7 @@ impl Searches {
     /// Indexes the backlog on a pool thread. The client must block with [`Wait::Backlog`](session::Wait::Backlog).
     pub fn clear_backlog(self: &Arc<Self>, index: Arc<LiveIndex>, session: &mut Session) -> Result<()> {
         let deadline = Deadline::of_client(session, 0);
-        self.submit(Reach::ThisNode, Some(&index.clone()), session, move |searches, _| {
+        self.submit(JobKind::ThisNode, Some(&index.clone()), session, move |searches, _| {
             // If the scan runs out of memory, the command resumes anyway, and its search reports the error.
             let fields = if searches.data.lacks_memory_for(&index) { RequiredFields::Old } else { RequiredFields::All };
             let _ = searches.catch_up(&index, fields, None, IndexAccess::Background, &deadline);
@@ -184,7 +184,7 @@ impl Searches {
     }
 
     /// Calls `read` once all earlier writes are indexed, passing the index, a key filter and a cancellation check.
-    pub(crate) fn read_index<Q: Question, T>(
+    pub(crate) fn read_index<Q: ShardRequest, T>(
         &self,
         query: &Query<Q>,
         scope: Option<&Scope<'_>>,

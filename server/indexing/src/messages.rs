@@ -13,7 +13,7 @@
 //! may read all keys. `nanos` is the CPU time spent on the response. Older releases neither send nor read it.
 
 use crate::cpu;
-use crate::question::{KeySet, Query, Question};
+use crate::question::{KeySet, Query, ShardRequest};
 use cluster_bus::{NodeId, SlotSet};
 use peers::command;
 use protocol::{Reply, Resp, Slot, Value};
@@ -25,7 +25,7 @@ pub(crate) fn ask_info(index: &LiveIndex) -> Vec<u8> {
     command(&[b"FT._SHARD", b"INFO", index.definition.name(), index.version.to_string().as_bytes()])
 }
 
-pub(crate) fn ask<Q: Question>(query: &Query<Q>, slots: Option<&SlotSet>, excluded: &KeySet) -> Vec<u8> {
+pub(crate) fn ask<Q: ShardRequest>(query: &Query<Q>, slots: Option<&SlotSet>, excluded: &KeySet) -> Vec<u8> {
     let texts = [
         query.index.version.to_string(),
         query.deadline.left_ms().unwrap_or(0).to_string(),
@@ -53,7 +53,7 @@ pub(crate) fn read_info(value: &Value) -> Option<(Stats, f64)> {
 }
 
 /// A shard's part of a result.
-pub(crate) struct Answer<Q: Question> {
+pub(crate) struct ShardResponse<Q: ShardRequest> {
     pub(crate) part: Q::Part,
     /// The slots that the shard searched.
     pub(crate) ranges: Vec<RangeInclusive<u16>>,
@@ -63,7 +63,7 @@ pub(crate) struct Answer<Q: Question> {
     pub(crate) counted: KeySet,
 }
 
-impl<Q: Question> Answer<Q> {
+impl<Q: ShardRequest> ShardResponse<Q> {
     pub(crate) fn write(&self, question: &Q, cpu_nanos: u64, out: &mut Vec<u8>) {
         let mut reply = Reply::new(out, Resp::V2);
         reply.array(4);
@@ -83,7 +83,7 @@ impl<Q: Question> Answer<Q> {
         self.counted.iter().for_each(|key| reply.bulk(key));
     }
 
-    pub(crate) fn read(question: &Q, value: &Value) -> Option<Answer<Q>> {
+    pub(crate) fn read(question: &Q, value: &Value) -> Option<ShardResponse<Q>> {
         let [part, ranges, migrating, counted] = value.items() else { return None };
         if let [nanos] = ranges.items().chunks_exact(2).remainder() {
             cpu::count_other_node(nanos.integer()?.try_into().ok()?);
@@ -91,7 +91,7 @@ impl<Q: Question> Answer<Q> {
         let slot = |value: &Value| Slot::new(value.integer()?.try_into().ok()?);
         let range = |pair: &[Value]| Some(slot(&pair[0])?.get()..=slot(&pair[1])?.get());
         let target = |pair: &[Value]| NodeId::parse(pair[0].bytes()?).zip(slot(&pair[1]));
-        Some(Answer {
+        Some(ShardResponse {
             part: question.decode(part.bytes()?)?,
             ranges: ranges.items().chunks_exact(2).map(range).collect::<Option<_>>()?,
             migrating: migrating.items().chunks_exact(2).map(target).collect::<Option<_>>()?,

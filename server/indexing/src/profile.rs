@@ -1,7 +1,7 @@
 //! FT.PROFILE. After the command has run, each shard runs the query again to collect plan statistics.
 
-use crate::question::{Place, Query, Question, Scope};
-use crate::{Result, Searches};
+use crate::question::{SearchTarget, Query, ShardRequest, Scope};
+use crate::{Result, SearchService};
 use os::clock;
 use protocol::{ArgVec, Reply, Resp};
 use search::{Aggregation, Args, Definition, Request};
@@ -21,7 +21,7 @@ fn write_time(name: &str, time: Duration, reply: &mut Reply<'_>) {
     reply.double_text((time.as_micros() as f64 / 1e3).to_string().as_bytes());
 }
 
-impl Question for Profile {
+impl ShardRequest for Profile {
     const NAME: &str = "PROFILE";
     /// The shard's element of the reply.
     type Part = Vec<u8>;
@@ -39,7 +39,7 @@ impl Question for Profile {
     }
 
     fn answer(
-        searches: &Searches,
+        searches: &SearchService,
         query: &Query<Self>,
         scope: Option<&Scope<'_>>,
         access: IndexAccess,
@@ -80,14 +80,14 @@ impl Question for Profile {
     }
 }
 
-impl Searches {
+impl SearchService {
     /// Appends the FT.PROFILE reply. `command` appends the profiled command's reply, and `questions` holds the
     /// arguments of the `Q` requests that it sends.
-    pub fn profile<Q: Question>(
+    pub fn profile<Q: ShardRequest>(
         &self,
         query: &Query<impl Sized>,
         questions: &[ArgVec],
-        place: Place,
+        place: SearchTarget,
         (out, resp): (&mut Vec<u8>, Resp),
         command: impl FnOnce(&mut Vec<u8>) -> Result<()>,
     ) -> Result<()> {

@@ -1,7 +1,7 @@
 //! Drops an index together with its keys: for FT.DROPINDEX DD, and when a TEMPORARY index is not used.
 
 use crate::spread::TIMEOUT_MS;
-use crate::{Deadline, Result, SearchError, Searches};
+use crate::{Deadline, Result, SearchError, SearchService};
 use cluster_bus::{NodeId, RouteNode};
 use persistence::index_catalog::{Catalog, FIRST_CLUSTER_VERSION};
 use protocol::{Slot, Value};
@@ -16,7 +16,7 @@ const STEP_KEYS: usize = 2000;
 /// Other clients run at least this long between two steps.
 const STEP_GAP: Duration = Duration::from_millis(1);
 /// The timeout for another shard's deletions, and for a write pause to end.
-const PATIENCE_MS: u64 = 600_000;
+const PURGE_TIMEOUT_MS: u64 = 600_000;
 const RETRY: Duration = Duration::from_millis(10);
 
 /// Whether an index is small enough to delete its keys in one step, while other clients wait.
@@ -34,7 +34,7 @@ fn check_unchanged(set: &IndexSet, index: &LiveIndex) -> Result<()> {
     }
 }
 
-impl Searches {
+impl SearchService {
     fn other_owners(&self) -> Vec<RouteNode> {
         let Some(claim) = self.routing().map(|routing| self.claims.of(routing)) else { return Vec::new() };
         let others = claim.owners.iter().filter(|&&owner| owner != claim.routing.me);
@@ -46,9 +46,9 @@ impl Searches {
         Slot::all().map(|slot| routing.owner(slot).map(|node| node.id)).collect()
     }
 
-    /// Like [`Searches::write_here`], but waits for the end of a pause or a handover of slots. Fails if the index has changed.
+    /// Like [`SearchService::write_here`], but waits for the end of a pause or a handover of slots. Fails if the index has changed.
     fn write_for(&self, index: &LiveIndex, mut write: impl FnMut() -> Result<Catalog>) -> Result<()> {
-        let deadline = Deadline::after(PATIENCE_MS);
+        let deadline = Deadline::after(PURGE_TIMEOUT_MS);
         loop {
             let mut has_begun = false;
             let result = self.write_here(|| {
@@ -152,7 +152,7 @@ impl Searches {
         let owners = self.owners_by_slot();
         self.purge_here(index, why)?;
         let command = peers::command(&[b"FT._PURGE", name]);
-        let deadline = Deadline::after(PATIENCE_MS);
+        let deadline = Deadline::after(PURGE_TIMEOUT_MS);
         let calls: Vec<_> =
             self.other_owners().iter().map(|node| self.send(node, &command, &deadline)).collect();
         calls.into_iter().map(|call| call.reply(|_| Some(()))).fold(Ok(()), Result::and)?;

@@ -1,6 +1,6 @@
 //! The requests that shards answer, and the set of keys that each answer covers.
 
-use crate::{Deadline, Result, Searches};
+use crate::{Deadline, Result, SearchService};
 use cluster_bus::SlotSet;
 use config::Settings;
 use protocol::{ArgVec, Slot};
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use store::{IndexAccess, LiveIndex};
 
 /// A parsed command that each shard runs on its own keys.
-pub trait Question: Sized + Send + 'static {
+pub trait ShardRequest: Sized + Send + 'static {
     /// The FT._SHARD subcommand.
     const NAME: &str;
     /// Whether the first argument is a query, which DIALECT may follow.
@@ -38,13 +38,13 @@ pub trait Question: Sized + Send + 'static {
 
     /// Runs the request on the keys in `scope`, or on all local keys if there is no scope.
     fn answer(
-        searches: &Searches,
+        searches: &SearchService,
         query: &Query<Self>,
         scope: Option<&Scope<'_>>,
         access: IndexAccess,
     ) -> Result<Self::Part>;
 
-    /// Returns extra arguments that advertise to other nodes which encodings [`Question::decode`] supports.
+    /// Returns extra arguments that advertise to other nodes which encodings [`ShardRequest::decode`] supports.
     fn args_for_shards() -> Vec<Vec<u8>> {
         Vec::new()
     }
@@ -75,12 +75,12 @@ pub struct Query<Q = Request> {
 
 impl<Q> Query<Q> {
     /// Parses `args` into a new query with the same index, permissions and deadline.
-    pub(crate) fn other<O: Question>(&self, args: ArgVec) -> Result<Query<O>> {
+    pub(crate) fn other<O: ShardRequest>(&self, args: ArgVec) -> Result<Query<O>> {
         self.other_in(self.index.clone(), args)
     }
 
     /// Like [`Query::other`], with another definition of the index.
-    pub(crate) fn other_in<O: Question>(&self, index: Arc<LiveIndex>, args: ArgVec) -> Result<Query<O>> {
+    pub(crate) fn other_in<O: ShardRequest>(&self, index: Arc<LiveIndex>, args: ArgVec) -> Result<Query<O>> {
         let request = O::parse(&index.definition, &args.as_argv().iter().collect::<Vec<_>>())?;
         let patterns = self.patterns.clone();
         let deadline = self.deadline.clone();
@@ -90,7 +90,7 @@ impl<Q> Query<Q> {
 
 /// Whether a command searches only this node or all shards.
 #[derive(Clone, Copy)]
-pub enum Place {
+pub enum SearchTarget {
     Here(IndexAccess),
     /// With `reads_here`, a replica searches its own data instead of querying its master, unless the master is
     /// migrating or importing a slot key by key.

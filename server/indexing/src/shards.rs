@@ -1,9 +1,9 @@
 //! Sends a search to all shards and gathers the results. Also answers such requests for this shard.
 
-use crate::claim::Claim;
-use crate::messages::{self, Answer};
-use crate::question::{KeySet, Place, Query, Question, Scope};
-use crate::{Deadline, Result, SearchError, Searches, cpu, with_cpu_nanos};
+use crate::claim::SlotCoverage;
+use crate::messages::{self, ShardResponse};
+use crate::question::{KeySet, SearchTarget, Query, ShardRequest, Scope};
+use crate::{Deadline, Result, SearchError, SearchService, cpu, with_cpu_nanos};
 use cluster_bus::{Machine, NodeId, SlotSet};
 use protocol::Value;
 use search::Stats;
@@ -18,15 +18,15 @@ const RETRY: Duration = Duration::from_millis(5);
 /// How long to retry before failing, even if the search's own timeout is longer.
 const UNSETTLED_MAX_MS: u64 = 5000;
 
-impl Searches {
-    fn claim(&self) -> Result<Arc<Claim>> {
+impl SearchService {
+    fn claim(&self) -> Result<Arc<SlotCoverage>> {
         let claim = self.claims.of(self.routing().ok_or(SearchError::ClusterDown)?);
         let is_served = claim.routing.state_ok || self.config.settings_shared().cluster_allow_reads_when_down;
         if is_served { Ok(claim) } else { Err(SearchError::ClusterDown) }
     }
 
     /// Appends the reply of FT._SHARD.
-    pub fn write_answer<Q: Question>(
+    pub fn write_answer<Q: ShardRequest>(
         &self,
         query: &Query<Q>,
         slots: Option<&SlotSet>,
@@ -38,12 +38,12 @@ impl Searches {
     }
 
     /// Runs the query locally on `slots`, which defaults to this shard's slots.
-    fn answer<Q: Question>(
+    fn answer<Q: ShardRequest>(
         &self,
         query: &Query<Q>,
         slots: Option<&SlotSet>,
         excluded: &KeySet,
-    ) -> Result<Answer<Q>> {
+    ) -> Result<ShardResponse<Q>> {
         let before = self.claim()?;
         let routing = &before.routing;
         let scope = Scope {
@@ -63,15 +63,15 @@ impl Searches {
         // A slot stays MIGRATING after its target has taken it. The target then answers for it as its owner.
         let migrating = routing.migrating.iter().filter(|&&(slot, _)| before.slots.contains(slot));
         let migrating = migrating.map(|&(slot, target)| (routing.node(target).id, slot)).collect();
-        Ok(Answer { part, ranges: before.ranges.clone(), migrating, counted: scope.counted.into_inner() })
+        Ok(ShardResponse { part, ranges: before.ranges.clone(), migrating, counted: scope.counted.into_inner() })
     }
 
     /// Returns the shards' partial results, in an order that is the same on every node. Each key counts in only one of
     /// them.
-    pub fn ask<Q: Question>(&self, query: &Query<Q>, place: Place) -> Result<Vec<Q::Part>> {
+    pub fn ask<Q: ShardRequest>(&self, query: &Query<Q>, place: SearchTarget) -> Result<Vec<Q::Part>> {
         match place {
-            Place::Here(access) => Ok(vec![Q::answer(self, query, None, access)?]),
-            Place::AllShards { reads_here: true } if self.is_master_faster(&query.index) => {
+            SearchTarget::Here(access) => Ok(vec![Q::answer(self, query, None, access)?]),
+            SearchTarget::AllShards { reads_here: true } if self.is_master_faster(&query.index) => {
                 match self.gather(query, false) {
                     // Fall back to this replica, even though it must index its backlog first.
                     Err(
@@ -80,7 +80,7 @@ impl Searches {
                     result => result,
                 }
             }
-            Place::AllShards { reads_here } => self.gather(query, reads_here),
+            SearchTarget::AllShards { reads_here } => self.gather(query, reads_here),
         }
     }
 
@@ -91,7 +91,7 @@ impl Searches {
                 .is_some_and(|routing| routing.myself().master.is_some_and(|at| !routing.node(at).failed))
     }
 
-    fn gather<Q: Question>(&self, query: &Query<Q>, reads_here: bool) -> Result<Vec<Q::Part>> {
+    fn gather<Q: ShardRequest>(&self, query: &Query<Q>, reads_here: bool) -> Result<Vec<Q::Part>> {
         self.until_settled(&query.index, &query.deadline, |index| {
             if Arc::ptr_eq(index, &query.index) {
                 return self.gather_once(query, reads_here);
@@ -101,8 +101,8 @@ impl Searches {
         })
     }
 
-    fn gather_once<Q: Question>(&self, query: &Query<Q>, reads_here: bool) -> Result<Vec<Q::Part>> {
-        let read = |value: &Value| Answer::read(&query.request, value);
+    fn gather_once<Q: ShardRequest>(&self, query: &Query<Q>, reads_here: bool) -> Result<Vec<Q::Part>> {
+        let read = |value: &Value| ShardResponse::read(&query.request, value);
         let is_moving =
             || self.cluster.iter().any(|cluster| cluster.view(Machine::has_master_with_open_slots));
         let claim = self.claim()?;
@@ -159,7 +159,7 @@ impl Searches {
     /// Sends a command to all other owners of slots, and meanwhile calls `here` for this node.
     fn ask_owners<T>(
         &self,
-        claim: &Claim,
+        claim: &SlotCoverage,
         reads_here: bool,
         (command, deadline): (&[u8], &Deadline),
         parse: impl Fn(&Value) -> Option<T> + Copy,
@@ -169,7 +169,7 @@ impl Searches {
         let own = routing.myself().master.filter(|_| reads_here).unwrap_or(routing.me);
         let others = claim.owners.iter().filter(|&&owner| owner != own).map(|&owner| routing.node(owner));
         let calls: Vec<_> = others.map(|node| (node, self.send(node, command, deadline))).collect();
-        let here = || cpu::beside_shards(calls.len(), here);
+        let here = || cpu::run_local_part(calls.len(), here);
         let mut parts = Vec::from_iter(claim.owners.contains(&own).then(here).transpose()?);
         for (node, call) in calls {
             parts.push(call.reply(parse).or_else(|error| {
@@ -191,7 +191,7 @@ impl Searches {
         deadline: &Deadline,
         mut attempt: impl FnMut(&Arc<LiveIndex>) -> Result<T>,
     ) -> Result<T> {
-        let patience = LazyCell::new(|| Deadline::after(UNSETTLED_MAX_MS));
+        let retry_deadline = LazyCell::new(|| Deadline::after(UNSETTLED_MAX_MS));
         loop {
             let set = self.data.indexes().current();
             let latest = set.get(index.definition.name()).filter(|latest| latest.shares_contents(index));
@@ -201,7 +201,7 @@ impl Searches {
                 Err(SearchError::Unsettled | SearchError::OtherIndex) => {}
                 result => return result,
             }
-            if deadline.has_passed() || patience.has_passed() {
+            if deadline.has_passed() || retry_deadline.has_passed() {
                 return Err(SearchError::Unsettled);
             }
             std::thread::sleep(RETRY);

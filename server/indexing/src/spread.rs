@@ -4,7 +4,7 @@
 //! with one other master, which may have restarted without its data.
 
 use crate::calls::Call;
-use crate::{Deadline, Result, SearchError, Searches};
+use crate::{Deadline, Result, SearchError, SearchService};
 use cluster::Routing;
 use cluster_bus::{NodeId, RouteNode};
 use parking_lot::Mutex;
@@ -27,7 +27,7 @@ fn other_masters(routing: &Routing) -> impl Iterator<Item = &RouteNode> + Clone 
     routing.nodes.iter().filter(|node| node.is_master && node.id != routing.myself().id)
 }
 
-impl Searches {
+impl SearchService {
     pub(crate) fn run_spread(&self) {
         let mut last_version = 0;
         for tick in 0.. {
@@ -78,7 +78,7 @@ impl Searches {
         self.send(node, &peers::command(&[b"FT._MERGE", &set.catalog.encode()]), deadline).reply(|_| Some(()))
     }
 
-    /// Sends a request that [`Searches::answer_about_catalog`] handles.
+    /// Sends a request that [`SearchService::answer_about_catalog`] handles.
     pub(crate) fn ask_about_catalog<'p>(
         &'p self,
         node: &RouteNode,

@@ -8,9 +8,9 @@
 //!
 //! Earlier releases send a digest in place of the checksum, so whole catalogs are exchanged with them.
 
-use crate::order::{Action, Turn, Vote, Voter};
+use crate::order::{Action, CatalogChange, Vote, Voter};
 use crate::spread::TIMEOUT_MS;
-use crate::{Deadline, Result, SearchError, Searches};
+use crate::{Deadline, Result, SearchError, SearchService};
 use cluster::Routing;
 use cluster_bus::{NodeId, RouteNode};
 use os::clock;
@@ -25,10 +25,10 @@ use std::time::Duration;
 use store::IndexSet;
 
 /// A change waits this long for the nodes that have granted its turn.
-const PATIENCE_MS: u64 = 5000;
+const CONFIRM_TIMEOUT_MS: u64 = 5000;
 const RETRY: Duration = Duration::from_millis(2);
 
-pub(crate) struct Turns {
+pub(crate) struct ChangeCoordinator {
     /// Held while this node makes a change.
     own: Mutex<()>,
     voter: Mutex<Voter>,
@@ -36,9 +36,9 @@ pub(crate) struct Turns {
     stats: OnceLock<Arc<ThreadStats>>,
 }
 
-impl Turns {
-    pub(crate) fn new() -> Turns {
-        Turns {
+impl ChangeCoordinator {
+    pub(crate) fn new() -> ChangeCoordinator {
+        ChangeCoordinator {
             own: Mutex::default(),
             voter: Mutex::new(Voter::new(clock::now_ms())),
             stats: OnceLock::new(),
@@ -57,15 +57,15 @@ impl Turns {
 
 /// Carries out the actions of one attempt.
 struct Attempt<'a> {
-    searches: &'a Searches,
-    turn: &'a mut Turn,
+    searches: &'a SearchService,
+    turn: &'a mut CatalogChange,
     routing: Arc<Routing>,
     /// The indexes that the change is based on. `records` holds the change itself.
     before: Arc<IndexSet>,
     records: Catalog,
 }
 
-impl Searches {
+impl SearchService {
     /// Returns a version above all known ones.
     pub fn next_version(&self) -> u64 {
         let catalog = &self.data.indexes().current().catalog;
@@ -78,7 +78,7 @@ impl Searches {
     /// Calls `edit` on a catalog that includes all confirmed changes, and propagates its edits to all reachable
     /// masters.
     pub fn change_catalog<T>(&self, edit: impl FnOnce(&IndexSet) -> Result<(Vec<Edit>, T)>) -> Result<T> {
-        let mut turn = Turn::new(clock::steady_ms());
+        let mut turn = CatalogChange::new(clock::steady_ms());
         let own = self.turns.own.lock();
         let mut edit = Some(edit);
         let mut value = None;
@@ -247,7 +247,7 @@ impl Attempt<'_> {
 
     /// Sends each owner its records, and returns the failures.
     fn send_records(&self, parts: &[(NodeId, Catalog)]) -> Vec<(NodeId, SearchError)> {
-        let deadline = Deadline::after(PATIENCE_MS);
+        let deadline = Deadline::after(CONFIRM_TIMEOUT_MS);
         let send = |(id, records): &(NodeId, Catalog)| {
             let node = self.other(*id)?;
             Some((
@@ -262,7 +262,7 @@ impl Attempt<'_> {
     fn end(&mut self, nodes: &[NodeId]) -> Action {
         let searches = self.searches;
         let version = self.turn.version();
-        let deadline = Deadline::after(PATIENCE_MS);
+        let deadline = Deadline::after(CONFIRM_TIMEOUT_MS);
         let ask =
             |node| searches.ask_about_catalog(node, &[b"END", version.to_string().as_bytes()], &deadline);
         let calls: Vec<_> = nodes.iter().map(|&id| (id, self.other(id).map(ask))).collect();

@@ -1,14 +1,14 @@
 //! The per-shard side of FT.TAGVALS and FT.SPELLCHECK.
 
-use crate::question::{Query, Question, Scope};
-use crate::{Result, Searches};
+use crate::question::{Query, ShardRequest, Scope};
+use crate::{Result, SearchService};
 use search::{Args, Definition, SpellCheck, TagValues, TermCounts};
 use store::IndexAccess;
 
-/// Implements [`Question`] for a type whose method `count` returns [`TermCounts`].
+/// Implements [`ShardRequest`] for a type whose method `count` returns [`TermCounts`].
 macro_rules! counts_terms {
     ($request:ty, name: $name:literal, has_dialect: $has_dialect:literal) => {
-        impl Question for $request {
+        impl ShardRequest for $request {
             const NAME: &str = $name;
             const HAS_DIALECT: bool = $has_dialect;
             type Part = TermCounts;
@@ -18,7 +18,7 @@ macro_rules! counts_terms {
             }
 
             fn answer(
-                searches: &Searches,
+                searches: &SearchService,
                 query: &Query<Self>,
                 scope: Option<&Scope<'_>>,
                 access: IndexAccess,

@@ -6,7 +6,7 @@ use acl::Acl;
 use cluster::Cluster;
 use config::{Config, Settings};
 use disk::Disk;
-use indexing::Searches;
+use indexing::SearchService;
 use migration::Migrations;
 use os::{HttpListeners, Listeners, Shutdown, Tls, clock, random};
 use replication::Replication;
@@ -38,7 +38,7 @@ pub struct Server {
     pub cluster: Option<Arc<Cluster>>,
     /// `None` unless `cluster-enabled`.
     pub migrations: Option<Arc<Migrations>>,
-    pub searches: Arc<Searches>,
+    pub searches: Arc<SearchService>,
     pub stalls: Stalls,
     /// `None` unless the process is a Sentinel.
     pub sentinel: Option<Arc<Sentinel>>,
@@ -69,7 +69,7 @@ impl Server {
             let cluster = Arc::new(Cluster::open(&shared, data.clone(), tls.clone(), replication.clone())?);
             server.cluster = Some(cluster.clone());
             server.searches =
-                Arc::new(Searches::new(&shared, data.clone(), tls.clone(), server.cluster.clone()));
+                Arc::new(SearchService::new(&shared, data.clone(), tls.clone(), server.cluster.clone()));
             server.stalls = Stalls::new(&shared, data.clone(), disk.clone(), server.cluster.clone());
             let (disk, replication) = (disk.clone(), replication.clone());
             let migrations = Migrations::new(&shared, data.clone(), tls.clone(), disk, replication, cluster);
@@ -107,7 +107,7 @@ impl Server {
         let disk = Arc::new(Disk::new(shared, data.clone(), scripts.clone(), started_ms));
         Server {
             replication: Arc::new(Replication::new(shared, data.clone(), disk.clone(), tls.clone())),
-            searches: Arc::new(Searches::new(shared, data.clone(), tls.clone(), None)),
+            searches: Arc::new(SearchService::new(shared, data.clone(), tls.clone(), None)),
             stalls: Stalls::new(shared, data.clone(), disk.clone(), None),
             acl,
             audit: Audit::default(),

@@ -5,7 +5,7 @@ use super::rights::IndexOperation;
 use super::syntax;
 use crate::common::prelude::*;
 use crate::common::readable_patterns;
-use indexing::{Cursor, CursorOwner, Deadline, Place, Query, SearchError, Searches};
+use indexing::{Cursor, CursorOwner, Deadline, SearchTarget, Query, SearchError, SearchService};
 use os::clock;
 use protocol::{ArgVec, Reply, Resp};
 use search::{Aggregation, HybridSearch, Table};
@@ -60,9 +60,9 @@ pub(crate) fn hybrid_query(
 }
 
 pub(crate) fn reply_hybrid(
-    searches: &Searches,
+    searches: &SearchService,
     query: &Query<HybridSearch>,
-    place: Place,
+    place: SearchTarget,
     out: &mut Vec<u8>,
     resp: Resp,
 ) -> Result<(), SearchError> {

@@ -6,7 +6,7 @@ use super::common::{
 use super::rights::IndexOperation;
 use crate::common::prelude::*;
 use cluster_bus::SlotSet;
-use indexing::{Deadline, Profile, Query, Question, Reach, SearchError};
+use indexing::{Deadline, Profile, Query, ShardRequest, JobKind, SearchError};
 use persistence::index_catalog::Catalog;
 use protocol::{ArgVec, Reply, Resp};
 use search::{Aggregation, Request, SpellCheck, TagValues};
@@ -54,13 +54,13 @@ fn shard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn answer_info(cx: &mut Cx<'_>, _: &mut Args<'_>, index: Arc<LiveIndex>) -> HandlerResult {
-    reply_later(cx, Reach::ThisNode, Some(&index.clone()), move |searches, out| {
+    reply_later(cx, JobKind::ThisNode, Some(&index.clone()), move |searches, out| {
         indexing::write_info(out, &searches.stats_here(&index, IndexAccess::Background));
         Ok(())
     })
 }
 
-fn answer<Q: Question>(cx: &mut Cx<'_>, args: &mut Args<'_>, index: Arc<LiveIndex>) -> HandlerResult {
+fn answer<Q: ShardRequest>(cx: &mut Cx<'_>, args: &mut Args<'_>, index: Arc<LiveIndex>) -> HandlerResult {
     index.note_use();
     let deadline = Deadline::of_client(cx.session, args.u64()?);
     let slots = match args.bytes()? {
@@ -75,7 +75,7 @@ fn answer<Q: Question>(cx: &mut Cx<'_>, args: &mut Args<'_>, index: Arc<LiveInde
     };
     let request = Q::parse(&index.definition, &args.rest().collect::<Vec<_>>()).map_err(refusal)?;
     let query = Query { index, request, args: ArgVec::default(), patterns, deadline };
-    reply_later(cx, Reach::ThisNode, Some(&query.index.clone()), move |searches, out| {
+    reply_later(cx, JobKind::ThisNode, Some(&query.index.clone()), move |searches, out| {
         searches.write_answer(&query, slots.as_ref(), &excluded, out)
     })
 }
@@ -96,7 +96,7 @@ fn merge_catalog(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn purge(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let index = find(cx, args, IndexOperation::Change)?;
     if deletes_in_steps(cx, &index) {
-        return reply_later(cx, Reach::ThisNode, None, move |searches, out| {
+        return reply_later(cx, JobKind::ThisNode, None, move |searches, out| {
             searches
                 .purge_here(&index, store::RemovalReason::Deleted)
                 .map(|()| Reply::new(out, Resp::V2).ok())

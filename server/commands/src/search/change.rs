@@ -3,7 +3,7 @@
 use super::common::{merge, unknown_index};
 use super::rights::{self, IndexOperation};
 use crate::common::prelude::*;
-use indexing::{Reach, SearchError};
+use indexing::{JobKind, SearchError};
 use persistence::index_catalog::{Catalog, Edit, Kind};
 use protocol::{Reply, Resp};
 use search::Definition;
@@ -45,7 +45,7 @@ pub(super) fn change(
     let checked = names.iter().filter(|_| cx.session.is(SessionFlags::RESTRICTED));
     let checked: Vec<_> = checked.map(|name| (name.to_vec(), prefixes(&set, name))).collect();
     // The search memory limit does not apply, because it could abort a change halfway.
-    cx.server.searches.submit(Reach::OtherNodes, None, cx.session, move |searches, out| {
+    cx.server.searches.submit(JobKind::OtherNodes, None, cx.session, move |searches, out| {
         let count = searches.change_catalog(|set| {
             let change = edit(set)?;
             let are_rights_checked = checked.iter().all(|(name, before)| prefixes(set, name) == *before);

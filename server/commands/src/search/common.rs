@@ -2,7 +2,7 @@
 
 use super::rights::{self, IndexOperation};
 use crate::common::prelude::*;
-use indexing::{Deadline, MemoryLimit, Place, Query, Question, Reach, SearchError, Searches, with_cpu_nanos};
+use indexing::{Deadline, MemoryLimit, SearchTarget, Query, ShardRequest, JobKind, SearchError, SearchService, with_cpu_nanos};
 use os::clock;
 use persistence::aof::wrapped;
 use persistence::index_catalog::Catalog;
@@ -41,13 +41,13 @@ pub(super) fn find(cx: &Cx<'_>, args: &mut Args<'_>, purpose: IndexOperation) ->
 }
 
 /// Reads the name of an index and all other arguments.
-pub(super) fn query<Q: Question>(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<Query<Q>, ReplyError> {
+pub(super) fn query<Q: ShardRequest>(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<Query<Q>, ReplyError> {
     let index = find(cx, args, IndexOperation::Search)?;
     query_of(cx, args, index)
 }
 
 /// Reads all remaining arguments.
-pub(super) fn query_of<Q: Question>(
+pub(super) fn query_of<Q: ShardRequest>(
     cx: &mut Cx<'_>,
     args: &mut Args<'_>,
     index: Arc<LiveIndex>,
@@ -81,16 +81,16 @@ pub(super) fn deadline(cx: &mut Cx<'_>, timeout_ms: Option<u64>) -> Deadline {
 pub(super) fn run(
     cx: &mut Cx<'_>,
     index: &LiveIndex,
-    job: impl FnOnce(&Searches, Place, &mut Vec<u8>) -> Result<(), SearchError> + Send + 'static,
+    job: impl FnOnce(&SearchService, SearchTarget, &mut Vec<u8>) -> Result<(), SearchError> + Send + 'static,
 ) -> HandlerResult {
     let reads_here = cx.session.is(SessionFlags::READONLY);
     match (cx.server.cluster.is_some(), cx.may_wait()) {
-        (true, true) => reply_later(cx, Reach::OtherNodes, Some(index), move |searches, out| {
-            job(searches, Place::AllShards { reads_here }, out)
+        (true, true) => reply_later(cx, JobKind::OtherNodes, Some(index), move |searches, out| {
+            job(searches, SearchTarget::AllShards { reads_here }, out)
         }),
         (true, false) => Err(NOT_IN_TRANSACTION),
-        (false, true) => reply_later(cx, Reach::ThisNode, Some(index), |searches, out| {
-            job(searches, Place::Here(IndexAccess::Background), out)
+        (false, true) => reply_later(cx, JobKind::ThisNode, Some(index), |searches, out| {
+            job(searches, SearchTarget::Here(IndexAccess::Background), out)
         }),
         (false, false) if cx.exclusive.is_none() => Err(ReplyError::NEEDS_EXCLUSIVE),
         (false, false) => {
@@ -99,7 +99,7 @@ pub(super) fn run(
             let access =
                 IndexAccess::Transaction { mark: cx.session.stale_mark().unwrap_or_else(store::stale_mark) };
             let Some(out) = cx.reply.room_for(1) else { return Ok(()) };
-            Ok(limit.run(|| job(&cx.server.searches, Place::Here(access), out))?)
+            Ok(limit.run(|| job(&cx.server.searches, SearchTarget::Here(access), out))?)
         }
     }
 }
@@ -107,9 +107,9 @@ pub(super) fn run(
 /// Blocks the client while another thread runs `job` to produce the reply. The job's CPU time is charged to the user.
 pub(super) fn reply_later(
     cx: &mut Cx<'_>,
-    reach: Reach,
+    reach: JobKind,
     index: Option<&LiveIndex>,
-    job: impl FnOnce(&Searches, &mut Vec<u8>) -> Result<(), SearchError> + Send + 'static,
+    job: impl FnOnce(&SearchService, &mut Vec<u8>) -> Result<(), SearchError> + Send + 'static,
 ) -> HandlerResult {
     let count_cpu = cx.session.metered_usage().map(|usage| usage.clone().begin_search(clock::steady_ms));
     let limit = MemoryLimit::new(cx.settings, cx.reply.limit.bytes_max);

@@ -8,7 +8,7 @@ use super::rights::{self, IndexOperation};
 use super::syntax;
 use crate::common::prelude::*;
 use crate::exec::handlers::Handler;
-use indexing::{Reach, SearchError};
+use indexing::{JobKind, SearchError};
 use persistence::index_catalog::{Catalog, Edit, FIRST_RESERVED_ALIAS, Kind};
 use protocol::{ArgVec, Reply, Resp};
 use search::Definition;
@@ -76,7 +76,7 @@ fn remove(cx: &mut Cx<'_>, args: &mut Args<'_>, name: &[u8], deletes: bool) -> H
             return Err(ReplyError::CLUSTER_DOWN);
         }
         if is_everywhere || deletes_in_steps(cx, &index) {
-            return reply_later(cx, Reach::OtherNodes, None, move |searches, out| {
+            return reply_later(cx, JobKind::OtherNodes, None, move |searches, out| {
                 searches
                     .purge_and_drop(&index, store::RemovalReason::Deleted)
                     .map(|()| Reply::new(out, Resp::V2).ok())

@@ -5,7 +5,7 @@ use super::common::{find, query, query_of, refusal, run};
 use super::rights::{self, IndexOperation};
 use super::syntax;
 use crate::common::prelude::*;
-use indexing::{Deadline, Place, Query, SearchError, Searches};
+use indexing::{Deadline, SearchTarget, Query, SearchError, SearchService};
 use persistence::index_catalog::Kind;
 use protocol::{Reply, Resp};
 use search::{Aggregation, Request, SpellCheck, TagValues};
@@ -18,9 +18,9 @@ fn search(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn reply_page(
-    searches: &Searches,
+    searches: &SearchService,
     query: &Query,
-    place: Place,
+    place: SearchTarget,
     out: &mut Vec<u8>,
     resp: Resp,
 ) -> Result<(), SearchError> {
@@ -132,8 +132,8 @@ fn info(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let shows_values = rights::may_run(cx, "ft.search", &index.definition, IndexOperation::Inspect);
     run(cx, &index.clone(), move |searches, place, out| {
         let (mut stats, scanned) = match place {
-            Place::Here(access) => searches.stats_here(&index, access),
-            Place::AllShards { .. } => searches.stats_of_shards(&index, &deadline)?,
+            SearchTarget::Here(access) => searches.stats_here(&index, access),
+            SearchTarget::AllShards { .. } => searches.stats_of_shards(&index, &deadline)?,
         };
         stats.last_failure.take_if(|_| !shows_values);
         search::info(&index.definition, &stats, scanned, out, is_resp3);

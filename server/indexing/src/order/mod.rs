@@ -11,5 +11,5 @@ mod turn;
 #[cfg(test)]
 mod simulation;
 
-pub(crate) use turn::{Action, Turn, Vote};
+pub(crate) use turn::{Action, CatalogChange, Vote};
 pub(crate) use voter::Voter;

@@ -5,7 +5,7 @@
 //! `BALAS_SEEDS=first..end` chooses other seeds.
 
 use super::voter::TURN_MS;
-use super::{Action, Turn, Voter};
+use super::{Action, CatalogChange, Voter};
 use crate::{Result, SearchError};
 use cluster_bus::NodeId;
 use fastrand::Rng;
@@ -55,7 +55,7 @@ enum Message {
 /// A change in progress.
 struct Job {
     change: Change,
-    turn: Turn,
+    turn: CatalogChange,
     learned: Catalog,
     /// The results of an action that calls several owners, one in each step.
     failures: Vec<(NodeId, SearchError)>,
@@ -192,7 +192,7 @@ impl World {
     }
 
     fn submit(&mut self, at: usize, change: Change) {
-        let turn = Turn::new(self.now_ms);
+        let turn = CatalogChange::new(self.now_ms);
         let learned = Catalog::default();
         self.masters[at].job =
             Some((Job { change, turn, learned, failures: Vec::new(), confirmations: 0 }, Action::Start));

@@ -10,17 +10,17 @@ const PATIENCE_MS: i64 = 5000;
 
 /// What the master must do next. Each variant links to the method that accepts its result.
 pub(crate) enum Action {
-    /// Find the owners of slots: [`Turn::start`].
+    /// Find the owners of slots: [`CatalogChange::start`].
     Start,
-    /// Ask an owner for the turn: [`Turn::voted`].
+    /// Ask an owner for the turn: [`CatalogChange::voted`].
     Begin(NodeId),
-    /// Merge these catalogs into the local one: [`Turn::learned`].
+    /// Merge these catalogs into the local one: [`CatalogChange::learned`].
     Learn(Vec<Catalog>),
-    /// Compute the change from the merged catalog, and store it locally: [`Turn::edited`].
+    /// Compute the change from the merged catalog, and store it locally: [`CatalogChange::edited`].
     Edit,
-    /// Send records to owners: [`Turn::stored`].
+    /// Send records to owners: [`CatalogChange::stored`].
     Store(Vec<(NodeId, Catalog)>),
-    /// Ask these owners to confirm the turn: [`Turn::ended`].
+    /// Ask these owners to confirm the turn: [`CatalogChange::ended`].
     End(Vec<NodeId>),
     Finish(Result<()>),
 }
@@ -54,7 +54,7 @@ enum Phase {
 
 /// One change, with all its attempts.
 #[derive(Default)]
-pub(crate) struct Turn {
+pub(crate) struct CatalogChange {
     phase: Phase,
     /// The start time on the steady clock.
     began_ms: i64,
@@ -67,10 +67,10 @@ pub(crate) struct Turn {
     granting: BTreeMap<NodeId, Catalog>,
 }
 
-impl Turn {
+impl CatalogChange {
     /// The first action is [`Action::Start`].
-    pub(crate) fn new(now_ms: i64) -> Turn {
-        Turn { began_ms: now_ms, ..Turn::default() }
+    pub(crate) fn new(now_ms: i64) -> CatalogChange {
+        CatalogChange { began_ms: now_ms, ..CatalogChange::default() }
     }
 
     pub(crate) fn version(&self) -> u64 {
@@ -81,7 +81,7 @@ impl Turn {
     pub(crate) fn start(&mut self, owners: usize, mut reachable: Vec<NodeId>, lowest_version: u64) -> Action {
         debug_assert!(matches!(self.phase, Phase::Idle) && reachable.len() <= owners);
         let version = self.last_version.saturating_add(1).max(lowest_version);
-        *self = Turn { version, last_version: version, voters: owners, ..Turn::new(self.began_ms) };
+        *self = CatalogChange { version, last_version: version, voters: owners, ..CatalogChange::new(self.began_ms) };
         // All masters ask the owners in the same order, so that one of several competing masters wins.
         reachable.sort_unstable_by(|a, b| b.cmp(a));
         self.ask_next(reachable, SearchError::ClusterDown)
