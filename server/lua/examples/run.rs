@@ -19,7 +19,7 @@ fn main() -> std::result::Result<ExitCode, Error> {
     lua.register(lua.globals(), "getinfo", getinfo)?;
     lua.register(lua.globals(), "readfile", |lua| {
         let path = lua.check_text(1)?;
-        read(lua, &String::from_utf8_lossy(&path)).and_then(|text| lua.give_bytes(&text))
+        read(lua, &String::from_utf8_lossy(&path)).and_then(|text| lua.return_bytes(&text))
     })?;
     let longest_gap = std::env::var_os("POLLS").map(|_| time_polls(&mut lua));
     for path in std::env::args().skip(1) {
@@ -68,7 +68,7 @@ fn getinfo(lua: &mut Lua) -> Result<usize> {
         let name = lua.string(&name)?;
         lua.set_field(info, "name", name)?;
     }
-    lua.give(info)
+    lua.return_value(info)
 }
 
 fn print(lua: &mut Lua) -> Result<usize> {

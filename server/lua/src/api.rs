@@ -295,26 +295,26 @@ impl Lua {
 
     /// Pushes the only result of a native function, and returns 1.
     #[inline]
-    pub fn give(&mut self, value: impl Into<Value>) -> Result<usize> {
+    pub fn return_value(&mut self, value: impl Into<Value>) -> Result<usize> {
         self.stack.push(value.into()).map(|()| 1)
     }
 
     /// Pushes the results of a native function, and returns their number.
     #[inline]
-    pub fn give_all(&mut self, values: &[Value]) -> Result<usize> {
+    pub fn return_values(&mut self, values: &[Value]) -> Result<usize> {
         values.iter().try_for_each(|&value| self.stack.push(value)).map(|()| values.len())
     }
 
     /// Pushes a string as the only result of a native function, and returns 1.
-    pub fn give_bytes(&mut self, bytes: &[u8]) -> Result<usize> {
+    pub fn return_bytes(&mut self, bytes: &[u8]) -> Result<usize> {
         let string = self.string(bytes)?;
-        self.give(string)
+        self.return_value(string)
     }
 
     /// Pushes the bytes of a buffer as the only result of a native function, and returns 1.
-    pub fn give_buffer(&mut self, buffer: Buffer) -> Result<usize> {
+    pub fn return_buffer(&mut self, buffer: Buffer) -> Result<usize> {
         let string = self.finish(buffer)?;
-        self.give(string)
+        self.return_value(string)
     }
 
     /// Requires: the caller has pushed a value.

@@ -35,7 +35,7 @@ pub use heap::string_hash::StringHash;
 pub use heap::strings::Text;
 pub use meter::Buffer;
 pub use value::{Error, Function, Result, Str, Table, Thread, Value, View};
-pub use vm::calls::Mark;
+pub use vm::calls::StackMark;
 pub use vm::inspect::{FrameInfo, FrameKind};
 
 use std::rc::Rc;
@@ -59,7 +59,7 @@ pub struct Lua {
     /// A scratch buffer for short concatenations.
     scratch: Vec<u8>,
     /// Scratch space for pattern matching.
-    workspace: patterns::Workspace,
+    workspace: patterns::MatchScratch,
     random: fastrand::Rng,
 }
 
@@ -77,7 +77,7 @@ impl Lua {
         let mut lua = Lua {
             heap,
             stack,
-            workspace: patterns::Workspace::new(&meter),
+            workspace: patterns::MatchScratch::new(&meter),
             meter,
             native_depth: 0,
             frames_max: vm::calls::FRAMES_MAX,

@@ -13,7 +13,7 @@ const STEPS_PER_POLL: isize = 20_000;
 pub(crate) const BYTES_PER_STEP: usize = 16;
 
 /// Long operations work in chunks of this many bytes or elements, and charge their steps between chunks.
-pub(crate) const PIECE: usize = 32 << 10;
+pub(crate) const CHUNK_LEN: usize = 32 << 10;
 
 type Poll = Box<dyn FnMut(usize) -> Result<()>>;
 
@@ -120,7 +120,7 @@ impl Meter {
     pub(crate) fn vector<T: Copy>(&self, start: &[T], len: usize, filler: T) -> Result<Vec<T>> {
         let bytes = len.saturating_mul(size_of::<T>());
         self.reserve(bytes)?;
-        if len > PIECE {
+        if len > CHUNK_LEN {
             return self.long_vector(start, len, filler).inspect_err(|_| self.release(bytes));
         }
         self.spend(bytes / BYTES_PER_STEP);
@@ -138,15 +138,15 @@ impl Meter {
         vector.try_reserve_exact(len).map_err(|_| Error::Memory)?;
         self.append(&mut vector, start)?;
         while vector.len() < len {
-            self.charge(PIECE * size_of::<T>() / BYTES_PER_STEP)?;
-            vector.resize(len.min(vector.len() + PIECE), filler);
+            self.charge(CHUNK_LEN * size_of::<T>() / BYTES_PER_STEP)?;
+            vector.resize(len.min(vector.len() + CHUNK_LEN), filler);
         }
         Ok(vector)
     }
 
     /// Requires: `vector` has room for `items`.
     fn append<T: Copy>(&self, vector: &mut Vec<T>, items: &[T]) -> Result<()> {
-        for piece in items.chunks(PIECE) {
+        for piece in items.chunks(CHUNK_LEN) {
             self.charge(1 + size_of_val(piece) / BYTES_PER_STEP)?;
             vector.extend_from_slice(piece);
         }
@@ -221,7 +221,7 @@ impl<T: Copy> Buffer<T> {
 
     /// Frees spare capacity, unless the buffer is too large to copy quickly.
     pub(crate) fn shrink(&mut self) {
-        if self.items.len() > PIECE {
+        if self.items.len() > CHUNK_LEN {
             return;
         }
         let before = self.items.capacity();
@@ -252,7 +252,7 @@ impl<T: Copy> Buffer<T> {
     #[inline]
     pub fn extend(&mut self, items: &[T]) -> Result<()> {
         self.reserve(items.len())?;
-        if items.len() > PIECE {
+        if items.len() > CHUNK_LEN {
             return self.meter.append(&mut self.items, items);
         }
         self.items.extend_from_slice(items);
@@ -264,7 +264,7 @@ impl<T: Copy> Buffer<T> {
         self.reserve(count)?;
         let end = self.items.len() + count;
         while self.items.len() < end {
-            let piece = PIECE.min(end - self.items.len());
+            let piece = CHUNK_LEN.min(end - self.items.len());
             self.meter.charge(1 + piece * size_of::<T>() / BYTES_PER_STEP)?;
             self.items.resize(self.items.len() + piece, item);
         }
@@ -277,7 +277,7 @@ impl<T: Copy> Buffer<T> {
         self.reserve(len - period)?;
         while self.items.len() < len {
             let from = self.items.len() % period;
-            let piece = PIECE.min(len - self.items.len()).min(self.items.len() - from);
+            let piece = CHUNK_LEN.min(len - self.items.len()).min(self.items.len() - from);
             self.meter.charge(1 + piece * size_of::<T>() / BYTES_PER_STEP)?;
             self.items.extend_from_within(from..from + piece);
         }

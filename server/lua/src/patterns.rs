@@ -20,7 +20,7 @@
 //! interrupt it.
 
 use crate::heap::strings::compare;
-use crate::meter::{BYTES_PER_STEP, Buffer, Meter, PIECE};
+use crate::meter::{BYTES_PER_STEP, Buffer, Meter, CHUNK_LEN};
 use crate::value::Error;
 use std::ops::Range;
 use std::rc::Rc;
@@ -36,16 +36,16 @@ const PATTERN_MAX_BYTES: usize = 1 << 20;
 
 /// Why a search failed.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Failure {
+pub(crate) enum MatchError {
     /// The pattern is invalid.
     Pattern(&'static str),
     /// The host or the memory limit has ended the search.
     Halted(Error),
 }
 
-impl From<Error> for Failure {
-    fn from(error: Error) -> Failure {
-        Failure::Halted(error)
+impl From<Error> for MatchError {
+    fn from(error: Error) -> MatchError {
+        MatchError::Halted(error)
     }
 }
 
@@ -82,14 +82,14 @@ enum Backtrack {
 }
 
 /// Scratch space that is reused between searches to avoid allocations.
-pub(crate) struct Workspace {
+pub(crate) struct MatchScratch {
     captures: Vec<Capture>,
     backtracks: Buffer<Backtrack>,
 }
 
-impl Workspace {
-    pub(crate) fn new(meter: &Rc<Meter>) -> Workspace {
-        Workspace { captures: Vec::new(), backtracks: Buffer::new(meter) }
+impl MatchScratch {
+    pub(crate) fn new(meter: &Rc<Meter>) -> MatchScratch {
+        MatchScratch { captures: Vec::new(), backtracks: Buffer::new(meter) }
     }
 
     /// Frees the backtracking stack if a complex pattern has made it large.
@@ -116,10 +116,10 @@ pub(crate) struct Pattern<'a> {
 
 impl<'a> Pattern<'a> {
     /// `can_be_anchored` is false for `gmatch`, where a leading `^` is a literal.
-    pub(crate) fn new(text: &'a [u8], can_be_anchored: bool, meter: &Meter) -> Result<Pattern<'a>, Failure> {
+    pub(crate) fn new(text: &'a [u8], can_be_anchored: bool, meter: &Meter) -> Result<Pattern<'a>, MatchError> {
         let text = &text[..find_byte(meter, 0, text)?.unwrap_or(text.len())];
         match text {
-            _ if text.len() > PATTERN_MAX_BYTES => Err(Failure::Pattern("pattern too complex")),
+            _ if text.len() > PATTERN_MAX_BYTES => Err(MatchError::Pattern("pattern too complex")),
             [b'^', items @ ..] if can_be_anchored => Ok(Pattern { items, is_anchored: true }),
             items => Ok(Pattern { items, is_anchored: false }),
         }
@@ -130,9 +130,9 @@ impl<'a> Pattern<'a> {
         self,
         subject: &[u8],
         from: usize,
-        work: &mut Workspace,
+        work: &mut MatchScratch,
         meter: &Meter,
-    ) -> Result<Option<Range<usize>>, Failure> {
+    ) -> Result<Option<Range<usize>>, MatchError> {
         let mut matcher = Matcher { subject, pattern: self.items, work, meter };
         let first = matcher.first_byte().filter(|_| !self.is_anchored);
         let mut start = from;
@@ -155,7 +155,7 @@ impl<'a> Pattern<'a> {
 struct Matcher<'a> {
     subject: &'a [u8],
     pattern: &'a [u8],
-    work: &'a mut Workspace,
+    work: &'a mut MatchScratch,
     meter: &'a Meter,
 }
 
@@ -181,7 +181,7 @@ impl Matcher<'_> {
     }
 
     /// Matches the whole pattern at `start`. Returns the end of the match.
-    fn match_at(&mut self, start: usize) -> Result<Option<usize>, Failure> {
+    fn match_at(&mut self, start: usize) -> Result<Option<usize>, MatchError> {
         self.work.captures.clear();
         self.work.backtracks.truncate(0);
         let mut at = start;
@@ -201,15 +201,15 @@ impl Matcher<'_> {
     }
 
     /// Puts an entry on the stack for backtracking.
-    fn push(&mut self, entry: Backtrack) -> Result<(), Failure> {
+    fn push(&mut self, entry: Backtrack) -> Result<(), MatchError> {
         if self.work.backtracks.len() == BACKTRACKS_MAX {
-            return Err(Failure::Pattern("pattern too complex"));
+            return Err(MatchError::Pattern("pattern too complex"));
         }
         Ok(self.work.backtracks.push(entry)?)
     }
 
     /// Matches one item of the pattern.
-    fn step(&mut self, at: usize, item: usize) -> Result<Step, Failure> {
+    fn step(&mut self, at: usize, item: usize) -> Result<Step, MatchError> {
         let Some(&first) = self.pattern.get(item) else { return Ok(Step::Matched) };
         match first {
             b'(' => self.open(at, item),
@@ -228,9 +228,9 @@ impl Matcher<'_> {
     }
 
     /// `(` begins a capture. `()` captures the current position.
-    fn open(&mut self, at: usize, item: usize) -> Result<Step, Failure> {
+    fn open(&mut self, at: usize, item: usize) -> Result<Step, MatchError> {
         if self.work.captures.len() == CAPTURES_MAX {
-            return Err(Failure::Pattern("too many captures"));
+            return Err(MatchError::Pattern("too many captures"));
         }
         let is_position = self.pattern.get(item + 1) == Some(&b')');
         self.work.captures.push(if is_position {
@@ -243,21 +243,21 @@ impl Matcher<'_> {
     }
 
     /// `)` ends the capture that was opened last.
-    fn close(&mut self, at: usize, item: usize) -> Result<Step, Failure> {
+    fn close(&mut self, at: usize, item: usize) -> Result<Step, MatchError> {
         let open = self.work.captures.iter().enumerate().rev().find_map(|(index, capture)| match *capture {
             Capture::Open { start } => Some((index, start)),
             _ => None,
         });
-        let Some((index, start)) = open else { return Err(Failure::Pattern("invalid pattern capture")) };
+        let Some((index, start)) = open else { return Err(MatchError::Pattern("invalid pattern capture")) };
         self.work.captures[index] = Capture::Closed { start, end: at };
         self.push(Backtrack::ReopenCapture { index, start })?;
         Ok(Step::Next { at, item: item + 1 })
     }
 
     /// `%bxy` matches a balanced string from `x` to `y`. For example, `%b()` matches nested parentheses.
-    fn balanced(&mut self, at: usize, item: usize) -> Result<Step, Failure> {
+    fn balanced(&mut self, at: usize, item: usize) -> Result<Step, MatchError> {
         let Some(&[open, close]) = self.pattern.get(item + 2..item + 4) else {
-            return Err(Failure::Pattern("unbalanced pattern"));
+            return Err(MatchError::Pattern("unbalanced pattern"));
         };
         if self.subject.get(at) != Some(&open) {
             return Ok(Step::Mismatch);
@@ -279,10 +279,10 @@ impl Matcher<'_> {
 
     /// `%f[set]` matches the empty text between a byte that is not in the set and one that is. At both ends of the
     /// subject, this works as if there was a NUL.
-    fn frontier(&mut self, at: usize, item: usize) -> Result<Step, Failure> {
+    fn frontier(&mut self, at: usize, item: usize) -> Result<Step, MatchError> {
         let set = item + 2;
         if self.pattern.get(set) != Some(&b'[') {
-            return Err(Failure::Pattern("missing '[' after '%f' in pattern"));
+            return Err(MatchError::Pattern("missing '[' after '%f' in pattern"));
         }
         let end = self.item_end(set)?;
         let before = at.checked_sub(1).map_or(0, |before| self.subject[before]);
@@ -292,7 +292,7 @@ impl Matcher<'_> {
     }
 
     /// `%1` matches the same text as the first capture.
-    fn back_reference(&mut self, at: usize, item: usize, digit: u8) -> Result<Step, Failure> {
+    fn back_reference(&mut self, at: usize, item: usize, digit: u8) -> Result<Step, MatchError> {
         let capture = digit.checked_sub(b'1').and_then(|index| self.work.captures.get(usize::from(index)));
         match capture {
             Some(&Capture::Closed { start, end }) => {
@@ -301,13 +301,13 @@ impl Matcher<'_> {
                 Ok(if matches { Step::Next { at: at + end - start, item: item + 2 } } else { Step::Mismatch })
             }
             Some(Capture::Position(_)) => Ok(Step::Mismatch),
-            Some(Capture::Open { .. }) | None => Err(Failure::Pattern("invalid capture index")),
+            Some(Capture::Open { .. }) | None => Err(MatchError::Pattern("invalid capture index")),
         }
     }
 
     /// Matches an item for a single byte: a byte, `%x` or `[set]`. `?`, `*`, `+` or `-` can follow it.
     #[inline]
-    fn single_byte(&mut self, at: usize, item: usize) -> Result<Step, Failure> {
+    fn single_byte(&mut self, at: usize, item: usize) -> Result<Step, MatchError> {
         let end = self.item_end(item)?;
         let fits = self.subject.get(at).is_some_and(|&byte| self.fits(byte, item, end));
         // The next item, if one of `?*+-` is at `end`.
@@ -334,7 +334,7 @@ impl Matcher<'_> {
 
     /// Matches as many bytes as possible with `a*` or `a+`. The caller has found that the byte at `at` matches. The
     /// item cannot end before `earliest`, which is after the first byte for `a+`.
-    fn longest(&mut self, at: usize, earliest: usize, item: usize, end: usize) -> Result<Step, Failure> {
+    fn longest(&mut self, at: usize, earliest: usize, item: usize, end: usize) -> Result<Step, MatchError> {
         let longest = at + 1 + self.run_len(&self.subject[at + 1..], item, end)?;
         if longest > earliest {
             self.push(Backtrack::Fewer { at: longest, earliest, item: end + 1 })?;
@@ -343,7 +343,7 @@ impl Matcher<'_> {
     }
 
     /// Returns the number of bytes at the beginning of a text that match the item before `end`.
-    fn run_len(&self, text: &[u8], item: usize, end: usize) -> Result<usize, Failure> {
+    fn run_len(&self, text: &[u8], item: usize, end: usize) -> Result<usize, MatchError> {
         /// The maximum number of bytes tested before their steps are charged.
         const BATCH: usize = 256;
         let mut len = 0;
@@ -368,7 +368,7 @@ impl Matcher<'_> {
 
     /// Takes entries from the stack until there is another way to match. Returns [`Step::Mismatch`] if there is
     /// none.
-    fn backtrack(&mut self) -> Result<Step, Failure> {
+    fn backtrack(&mut self) -> Result<Step, MatchError> {
         while let Some(entry) = self.work.backtracks.pop() {
             match entry {
                 Backtrack::Skip { at, item } => return Ok(Step::Next { at, item }),
@@ -400,10 +400,10 @@ impl Matcher<'_> {
 
     /// Returns the end of a byte, `%x` or `[set]` in the pattern. One of `?*+-` can follow there.
     #[inline]
-    fn item_end(&self, item: usize) -> Result<usize, Failure> {
+    fn item_end(&self, item: usize) -> Result<usize, MatchError> {
         match self.pattern[item] {
             b'%' if item + 1 == self.pattern.len() => {
-                Err(Failure::Pattern("malformed pattern (ends with '%')"))
+                Err(MatchError::Pattern("malformed pattern (ends with '%')"))
             }
             b'%' => Ok(item + 2),
             b'[' => self.set_end(item),
@@ -412,7 +412,7 @@ impl Matcher<'_> {
     }
 
     /// Returns the end of a `[set]` in the pattern.
-    fn set_end(&self, item: usize) -> Result<usize, Failure> {
+    fn set_end(&self, item: usize) -> Result<usize, MatchError> {
         let mut at = item + 1;
         if self.pattern.get(at) == Some(&b'^') {
             at += 1;
@@ -421,7 +421,7 @@ impl Matcher<'_> {
         let first = at;
         loop {
             match self.pattern.get(at) {
-                None => return Err(Failure::Pattern("malformed pattern (missing ']')")),
+                None => return Err(MatchError::Pattern("malformed pattern (missing ']')")),
                 Some(b']') if at > first => {
                     self.meter.spend(at - item);
                     return Ok(at + 1);
@@ -488,7 +488,7 @@ fn is_in_class(byte: u8, class: u8) -> bool {
 pub(crate) fn is_plain(meter: &Meter, pattern: &[u8]) -> Result<bool, Error> {
     let special =
         |byte: &&u8| matches!(byte, 0 | b'^' | b'$' | b'*' | b'+' | b'?' | b'.' | b'(' | b'[' | b'%' | b'-');
-    for piece in pattern.chunks(PIECE) {
+    for piece in pattern.chunks(CHUNK_LEN) {
         meter.charge(piece.len())?;
         if let Some(&byte) = piece.iter().find(special) {
             return Ok(byte == 0);
@@ -504,11 +504,11 @@ pub(crate) fn find_byte(meter: &Meter, wanted: u8, text: &[u8]) -> Result<Option
     if text.len() < BYTES_PER_STEP {
         return meter.charge(2).map(|()| text.iter().position(|&byte| byte == wanted));
     }
-    for (number, piece) in text.chunks(PIECE).enumerate() {
+    for (number, piece) in text.chunks(CHUNK_LEN).enumerate() {
         let found = memchr::memchr(wanted, piece);
         meter.charge(2 + found.unwrap_or(piece.len()) / BYTES_PER_STEP)?;
         if let Some(at) = found {
-            return Ok(Some(number * PIECE + at));
+            return Ok(Some(number * CHUNK_LEN + at));
         }
     }
     Ok(None)
@@ -520,10 +520,10 @@ pub(crate) fn find_text(meter: &Meter, wanted: &[u8], text: &[u8]) -> Result<Opt
         return find_byte(meter, byte, text);
     }
     // Search overlapping windows for a bounded prefix of `wanted`, then compare the rest.
-    let (head, tail) = wanted.split_at(wanted.len().min(PIECE));
+    let (head, tail) = wanted.split_at(wanted.len().min(CHUNK_LEN));
     let mut from = 0;
     while from + wanted.len() <= text.len() {
-        let window = &text[from..(text.len() - tail.len()).min(from + 2 * PIECE)];
+        let window = &text[from..(text.len() - tail.len()).min(from + 2 * CHUNK_LEN)];
         let found = memchr::memmem::find(window, head);
         meter.charge(8 + head.len() + found.unwrap_or(window.len()) / 4)?;
         match found.map(|at| from + at) {

@@ -1,9 +1,9 @@
 use super::*;
 
 /// Returns the first match and its captures.
-fn matched(subject: &str, pattern: &str) -> Result<Option<Vec<String>>, Failure> {
+fn matched(subject: &str, pattern: &str) -> Result<Option<Vec<String>>, MatchError> {
     let meter = Rc::new(Meter::new());
-    let mut work = Workspace::new(&meter);
+    let mut work = MatchScratch::new(&meter);
     let pattern = Pattern::new(pattern.as_bytes(), true, &meter)?;
     let Some(whole) = pattern.find(subject.as_bytes(), 0, &mut work, &meter)? else { return Ok(None) };
     let mut found = vec![subject[whole.clone()].to_owned()];
@@ -53,7 +53,7 @@ fn wrong_patterns_have_the_errors_of_lua() {
         ("%1", "invalid capture index"),
         (&"()".repeat(33), "too many captures"),
     ] {
-        assert_eq!(matched("abc", pattern), Err(Failure::Pattern(error)), "{pattern}");
+        assert_eq!(matched("abc", pattern), Err(MatchError::Pattern(error)), "{pattern}");
     }
 }
 
@@ -61,13 +61,13 @@ fn wrong_patterns_have_the_errors_of_lua() {
 fn deep_patterns_have_a_limit() {
     let subject = "a".repeat(300_000);
     assert!(matched(&subject, &"a?".repeat(60_000)).is_ok_and(|found| found.is_some()));
-    assert_eq!(matched(&subject, &"a?".repeat(250_000)), Err(Failure::Pattern("pattern too complex")));
+    assert_eq!(matched(&subject, &"a?".repeat(250_000)), Err(MatchError::Pattern("pattern too complex")));
 }
 
 #[test]
 fn a_text_is_found_across_the_windows_of_the_search() {
     let meter = Meter::new();
-    for (len, at) in [(0, 0), (2, 2 * PIECE - 1), (5, 3 * PIECE), (PIECE + 7, 2 * PIECE - 3)] {
+    for (len, at) in [(0, 0), (2, 2 * CHUNK_LEN - 1), (5, 3 * CHUNK_LEN), (CHUNK_LEN + 7, 2 * CHUNK_LEN - 3)] {
         let wanted = if len == 0 { String::new() } else { "a".repeat(len - 1) + "b" };
         let text = "a".repeat(at % 7) + &"c".repeat(at - at % 7) + &wanted + "a";
         assert_eq!(find_text(&meter, wanted.as_bytes(), text.as_bytes()), Ok(Some(at)), "{len} bytes");

@@ -44,7 +44,7 @@ fn install_host(lua: &mut Lua, record: &Rc<RefCell<Record>>) -> Result<()> {
             let command: Option<Vec<Sent>> = lua.args().iter().map(sent).collect();
             let commands = &mut record.borrow_mut().commands;
             commands.extend(command.filter(|command| !command.is_empty() && !commands.contains(command)));
-            lua.give_bytes(b"reply")
+            lua.return_bytes(b"reply")
         })?;
     }
     let record = record.clone();

@@ -111,7 +111,7 @@ fn work_is_counted_when_it_is_done() {
 fn what_a_native_function_holds_counts_as_memory() {
     let (mut lua, data) = (new_lua(), [0u8; 10_000]);
     let before = lua.used_memory();
-    lua.function(move |lua| lua.give_bytes(&data)).unwrap();
+    lua.function(move |lua| lua.return_bytes(&data)).unwrap();
     assert!(lua.used_memory() >= before + data.len());
 }
 

@@ -1,6 +1,6 @@
 //! Models a script's globals, and the library functions that keys commonly pass through.
 
-use super::sets::{Atom, List, Set};
+use super::sets::{AbstractValue, ValueList, ValueSet};
 use super::{Analysis, KEYS};
 use crate::value::Str;
 
@@ -36,9 +36,9 @@ impl Builtin {
 impl Analysis<'_> {
     /// Returns a global's possible values, or `None` if it defeats the analysis, as `_G`, `getfenv`, `setfenv` and
     /// `loadstring` do.
-    pub(super) fn global(&mut self, name: Str) -> Option<Set> {
+    pub(super) fn global(&mut self, name: Str) -> Option<ValueSet> {
         let builtin = match self.lua.bytes(name) {
-            b"KEYS" => return Some(self.sets.single(Atom::Table(KEYS))),
+            b"KEYS" => return Some(self.sets.single(AbstractValue::Table(KEYS))),
             b"redis" | b"server" => Builtin::Api,
             b"table" => Builtin::TableLibrary,
             b"cjson" | b"cmsgpack" => Builtin::CodecLibrary,
@@ -50,19 +50,19 @@ impl Analysis<'_> {
             b"unpack" => Builtin::Unpack,
             b"ARGV" | b"_VERSION" | b"bit" | b"collectgarbage" | b"coroutine" | b"error" | b"gcinfo"
             | b"getmetatable" | b"math" | b"os" | b"rawget" | b"rawset" | b"select" | b"setmetatable"
-            | b"string" | b"struct" | b"xpcall" => return Some(Set::UNKNOWN),
+            | b"string" | b"struct" | b"xpcall" => return Some(ValueSet::UNKNOWN),
             // Reading an undefined global raises an error, so it yields no value.
-            _ if self.lua.raw_get(self.lua.globals(), name).is_nil() => return Some(Set::EMPTY),
+            _ if self.lua.raw_get(self.lua.globals(), name).is_nil() => return Some(ValueSet::EMPTY),
             _ => return None,
         };
-        Some(self.sets.single(Atom::Builtin(builtin)))
+        Some(self.sets.single(AbstractValue::Builtin(builtin)))
     }
 
-    pub(super) fn field_of_builtin(&mut self, table: Builtin, name: Option<Str>) -> Set {
+    pub(super) fn field_of_builtin(&mut self, table: Builtin, name: Option<Str>) -> ValueSet {
         let builtin = match (table, name.map(|name| self.lua.bytes(name))) {
             (Builtin::Api, None) => {
-                let call = self.sets.single(Atom::Builtin(Builtin::CallCommand));
-                return self.sets.union(call, Set::UNKNOWN);
+                let call = self.sets.single(AbstractValue::Builtin(Builtin::CallCommand));
+                return self.sets.union(call, ValueSet::UNKNOWN);
             }
             (Builtin::Api, Some(b"call" | b"pcall")) => Builtin::CallCommand,
             // Registered functions do not escape, because the host passes them to the analysis as callbacks.
@@ -72,36 +72,36 @@ impl Analysis<'_> {
             (Builtin::TableLibrary, Some(b"insert")) => Builtin::Insert,
             (Builtin::TableLibrary, Some(b"remove")) => Builtin::Remove,
             (Builtin::TableLibrary, Some(b"sort")) => Builtin::Sort,
-            _ => return Set::UNKNOWN,
+            _ => return ValueSet::UNKNOWN,
         };
-        self.sets.single(Atom::Builtin(builtin))
+        self.sets.single(AbstractValue::Builtin(builtin))
     }
 
-    pub(super) fn call_builtin(&mut self, caller: usize, builtin: Builtin, arguments: &List) -> Option<List> {
+    pub(super) fn call_builtin(&mut self, caller: usize, builtin: Builtin, arguments: &ValueList) -> Option<ValueList> {
         let first = arguments.get(0);
         Some(match builtin {
             Builtin::CallCommand => {
                 self.functions[caller].commands.push(arguments.clone());
-                List::of([Set::UNKNOWN])
+                ValueList::of([ValueSet::UNKNOWN])
             }
-            Builtin::Inspect => List::of([Set::UNKNOWN]),
+            Builtin::Inspect => ValueList::of([ValueSet::UNKNOWN]),
             Builtin::Assert => arguments.clone(),
             Builtin::Insert => {
                 let has_position = arguments.is_exact && arguments.first.len() == 3;
                 let value = self.sets.any_of(&arguments.skip(if has_position { 2 } else { 1 }));
-                self.store(first, None, value).map(|()| List::default())?
+                self.store(first, None, value).map(|()| ValueList::default())?
             }
             // Table keys are not tracked: any value used as a key has escaped.
-            Builtin::Next => List::of([Set::UNKNOWN, self.load(first, None)?]),
-            Builtin::Pairs => List::of([self.sets.single(Atom::Builtin(Builtin::Next)), first, Set::UNKNOWN]),
-            Builtin::ProtectedCall if !self.sets.atoms(first).contains(&Atom::Builtin(builtin)) => {
+            Builtin::Next => ValueList::of([ValueSet::UNKNOWN, self.load(first, None)?]),
+            Builtin::Pairs => ValueList::of([self.sets.single(AbstractValue::Builtin(Builtin::Next)), first, ValueSet::UNKNOWN]),
+            Builtin::ProtectedCall if !self.sets.atoms(first).contains(&AbstractValue::Builtin(builtin)) => {
                 let results = self.call(caller, first, &arguments.skip(1))?;
-                let or_error = self.sets.union_of_lists(&results, &List::of([Set::UNKNOWN]));
-                List::of([Set::EMPTY]).followed_by(or_error)
+                let or_error = self.sets.union_of_lists(&results, &ValueList::of([ValueSet::UNKNOWN]));
+                ValueList::of([ValueSet::EMPTY]).followed_by(or_error)
             }
-            Builtin::Remove => List::of([self.load(first, None)?]),
-            Builtin::Sort if arguments.get(1) == Set::EMPTY => List::default(),
-            Builtin::Unpack => List::any_number_of(self.load(first, None)?),
+            Builtin::Remove => ValueList::of([self.load(first, None)?]),
+            Builtin::Sort if arguments.get(1) == ValueSet::EMPTY => ValueList::default(),
+            Builtin::Unpack => ValueList::any_number_of(self.load(first, None)?),
             _ => self.call_unknown(arguments)?,
         })
     }

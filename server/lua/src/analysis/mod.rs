@@ -19,7 +19,7 @@ use crate::code::{Origin, Prototype};
 use crate::heap::objects::FunctionData;
 use crate::value::{Function, Str};
 use foldhash::HashMap;
-use sets::{Atom, List, Set, Sets};
+use sets::{AbstractValue, ValueList, ValueSet, SetInterner};
 use std::ptr;
 
 /// A possible value of a command argument. Values that `redis.call` rejects are omitted.
@@ -35,7 +35,7 @@ pub enum Argument<'l> {
 /// A call site of `redis.call` or `redis.pcall`.
 pub struct CommandCall<'a> {
     analysis: &'a Analysis<'a>,
-    arguments: &'a List,
+    arguments: &'a ValueList,
 }
 
 impl CommandCall<'_> {
@@ -52,11 +52,11 @@ impl CommandCall<'_> {
     /// Returns an argument's possible values. The command name is at position 0.
     pub fn argument(&self, position: usize) -> impl Iterator<Item = Argument<'_>> {
         self.analysis.sets.atoms(self.arguments.get(position)).iter().filter_map(|&atom| match atom {
-            Atom::Text(text) => Some(Argument::Text(self.analysis.lua.bytes(Str(text)))),
-            Atom::Number(bits) => Some(Argument::Number(f64::from_bits(bits))),
-            Atom::DeclaredKey => Some(Argument::DeclaredKey),
-            Atom::Unknown => Some(Argument::Unknown),
-            Atom::Table(_) | Atom::Function(_) | Atom::Builtin(_) => None,
+            AbstractValue::Text(text) => Some(Argument::Text(self.analysis.lua.bytes(Str(text)))),
+            AbstractValue::Number(bits) => Some(Argument::Number(f64::from_bits(bits))),
+            AbstractValue::DeclaredKey => Some(Argument::DeclaredKey),
+            AbstractValue::Unknown => Some(Argument::Unknown),
+            AbstractValue::Table(_) | AbstractValue::Function(_) | AbstractValue::Builtin(_) => None,
         })
     }
 }
@@ -107,8 +107,8 @@ struct FunctionFacts<'l> {
     first_child: usize,
     upvalues: Vec<Variable>,
     /// The possible arguments, or `None` if the function is never called.
-    parameters: Option<List>,
-    results: List,
+    parameters: Option<ValueList>,
+    results: ValueList,
     has_escaped: bool,
     /// The register state at each jump target.
     at_targets: HashMap<usize, Vec<walk::Register>>,
@@ -117,25 +117,25 @@ struct FunctionFacts<'l> {
     /// The functions that it calls.
     callees: Vec<usize>,
     /// The arguments of the commands that it calls.
-    commands: Vec<List>,
+    commands: Vec<ValueList>,
 }
 
 #[derive(Default)]
 struct TableFacts {
     /// The values that were stored under a constant name.
-    named: HashMap<u32, Set>,
+    named: HashMap<u32, ValueSet>,
     /// The values that were stored under any other key.
-    unnamed: Set,
-    all: Set,
+    unnamed: ValueSet,
+    all: ValueSet,
     has_escaped: bool,
 }
 
 struct Analysis<'l> {
     lua: &'l Lua,
-    sets: Sets,
+    sets: SetInterner,
     functions: Vec<FunctionFacts<'l>>,
     tables: Vec<TableFacts>,
-    variables: HashMap<Variable, Set>,
+    variables: HashMap<Variable, ValueSet>,
 }
 
 impl<'l> Analysis<'l> {
@@ -145,7 +145,7 @@ impl<'l> Analysis<'l> {
             first_child: 0,
             upvalues,
             parameters: None,
-            results: List::default(),
+            results: ValueList::default(),
             has_escaped: false,
             at_targets: HashMap::default(),
             constructors: Vec::new(),
@@ -165,15 +165,15 @@ impl<'l> Analysis<'l> {
             }
             parent += 1;
         }
-        functions[CHUNK].parameters = Some(List::default());
-        let keys = TableFacts { unnamed: Set::DECLARED_KEY, all: Set::DECLARED_KEY, ..TableFacts::default() };
-        Analysis { lua, sets: Sets::new(), functions, tables: vec![keys], variables: HashMap::default() }
+        functions[CHUNK].parameters = Some(ValueList::default());
+        let keys = TableFacts { unnamed: ValueSet::DECLARED_KEY, all: ValueSet::DECLARED_KEY, ..TableFacts::default() };
+        Analysis { lua, sets: SetInterner::new(), functions, tables: vec![keys], variables: HashMap::default() }
     }
 
     /// Walks all functions until nothing changes. The host calls `callbacks` with the keys and the other arguments.
     fn solve(&mut self, callbacks: &[usize]) -> Option<()> {
         for &callback in callbacks {
-            let arguments = List::of([self.sets.single(Atom::Table(KEYS)), Set::UNKNOWN]);
+            let arguments = ValueList::of([self.sets.single(AbstractValue::Table(KEYS)), ValueSet::UNKNOWN]);
             self.pass(callback, &arguments);
         }
         loop {
@@ -205,24 +205,24 @@ impl<'l> Analysis<'l> {
     }
 
     /// Records that a function can be called with these arguments.
-    fn pass(&mut self, function: usize, arguments: &List) {
+    fn pass(&mut self, function: usize, arguments: &ValueList) {
         let parameters = &mut self.functions[function].parameters;
         self.sets.has_grown |= parameters.is_none();
         self.sets.grow_list(parameters.get_or_insert_default(), arguments);
     }
 
     /// Returns the results of a call in the function `caller`.
-    fn call(&mut self, caller: usize, callee: Set, arguments: &List) -> Option<List> {
-        let mut results = List::default();
+    fn call(&mut self, caller: usize, callee: ValueSet, arguments: &ValueList) -> Option<ValueList> {
+        let mut results = ValueList::default();
         for atom in self.sets.each(callee)? {
             self.sets.spend(arguments.first.len())?;
             let more = match atom {
-                Atom::Function(function) => {
+                AbstractValue::Function(function) => {
                     self.pass(function, arguments);
                     self.functions[caller].callees.push(function);
                     self.functions[function].results.clone()
                 }
-                Atom::Builtin(builtin) => self.call_builtin(caller, builtin, arguments)?,
+                AbstractValue::Builtin(builtin) => self.call_builtin(caller, builtin, arguments)?,
                 _ => self.call_unknown(arguments)?,
             };
             results = self.sets.union_of_lists(&results, &more);
@@ -230,24 +230,24 @@ impl<'l> Analysis<'l> {
         Some(results)
     }
 
-    fn call_unknown(&mut self, arguments: &List) -> Option<List> {
-        self.escape_all(arguments).map(|()| List::any_number_of(Set::UNKNOWN))
+    fn call_unknown(&mut self, arguments: &ValueList) -> Option<ValueList> {
+        self.escape_all(arguments).map(|()| ValueList::any_number_of(ValueSet::UNKNOWN))
     }
 
-    fn escape_all(&mut self, values: &List) -> Option<()> {
+    fn escape_all(&mut self, values: &ValueList) -> Option<()> {
         values.first.iter().chain([&values.rest]).try_for_each(|&value| self.escape(value))
     }
 
     /// Marks values as escaped. The next walk propagates this to table contents and function results.
-    fn escape(&mut self, values: Set) -> Option<()> {
+    fn escape(&mut self, values: ValueSet) -> Option<()> {
         for atom in self.sets.each(values)? {
             let has_escaped = match atom {
-                Atom::Table(table) => &mut self.tables[table].has_escaped,
-                Atom::Function(function) => {
-                    self.pass(function, &List::any_number_of(Set::UNKNOWN));
+                AbstractValue::Table(table) => &mut self.tables[table].has_escaped,
+                AbstractValue::Function(function) => {
+                    self.pass(function, &ValueList::any_number_of(ValueSet::UNKNOWN));
                     &mut self.functions[function].has_escaped
                 }
-                Atom::Builtin(builtin) if builtin.leads_to_commands() => return None,
+                AbstractValue::Builtin(builtin) if builtin.leads_to_commands() => return None,
                 _ => continue,
             };
             self.sets.has_grown |= !std::mem::replace(has_escaped, true);
@@ -256,19 +256,19 @@ impl<'l> Analysis<'l> {
     }
 
     /// Returns the possible values of `tables[name]`. If `name` is `None`, the key is unknown.
-    fn load(&mut self, tables: Set, name: Option<Str>) -> Option<Set> {
-        let mut found = Set::EMPTY;
+    fn load(&mut self, tables: ValueSet, name: Option<Str>) -> Option<ValueSet> {
+        let mut found = ValueSet::EMPTY;
         for atom in self.sets.each(tables)? {
             let more = match atom {
-                Atom::Table(table) => match (&self.tables[table], name) {
-                    (TableFacts { has_escaped: true, .. }, _) => Set::UNKNOWN,
+                AbstractValue::Table(table) => match (&self.tables[table], name) {
+                    (TableFacts { has_escaped: true, .. }, _) => ValueSet::UNKNOWN,
                     (TableFacts { named, unnamed, .. }, Some(name)) => {
                         self.sets.union(*unnamed, named.get(&name.0).copied().unwrap_or_default())
                     }
                     (TableFacts { all, .. }, None) => *all,
                 },
-                Atom::Builtin(builtin) => self.field_of_builtin(builtin, name),
-                _ => Set::UNKNOWN,
+                AbstractValue::Builtin(builtin) => self.field_of_builtin(builtin, name),
+                _ => ValueSet::UNKNOWN,
             };
             found = self.sets.union(found, more);
         }
@@ -276,10 +276,10 @@ impl<'l> Analysis<'l> {
     }
 
     /// Records `tables[name] = value`. If `name` is `None`, the key is unknown.
-    fn store(&mut self, tables: Set, name: Option<Str>, value: Set) -> Option<()> {
+    fn store(&mut self, tables: ValueSet, name: Option<Str>, value: ValueSet) -> Option<()> {
         for atom in self.sets.each(tables)? {
             match atom {
-                Atom::Table(table) if !self.tables[table].has_escaped => {
+                AbstractValue::Table(table) if !self.tables[table].has_escaped => {
                     let TableFacts { named, unnamed, all, .. } = &mut self.tables[table];
                     self.sets.grow(name.map_or(unnamed, |name| named.entry(name.0).or_default()), value);
                     self.sets.grow(all, value);

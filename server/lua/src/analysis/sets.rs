@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 /// The maximum number of steps before the analysis gives up. Each step costs a few nanoseconds and bytes.
 const STEPS_MAX: usize = 4_000_000;
-/// A set with more constants than this replaces them with [`Atom::Unknown`].
+/// A set with more constants than this replaces them with [`AbstractValue::Unknown`].
 const CONSTANTS_MAX: usize = 32;
 /// The analysis gives up on larger sets, because building one takes quadratic time.
 const ATOMS_MAX: usize = 256;
@@ -14,7 +14,7 @@ const ATOMS_MAX: usize = 256;
 /// A member of a value set. Nil and booleans are not tracked, because they cannot be called, indexed or passed to a
 /// command.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Atom {
+pub(super) enum AbstractValue {
     /// Any string or number, any value that has escaped, or a part of the library that cannot call commands.
     Unknown,
     DeclaredKey,
@@ -31,60 +31,60 @@ pub(super) enum Atom {
 
 /// The handle of a set. Equal sets have equal handles.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct Set(u32);
+pub(super) struct ValueSet(u32);
 
-impl Set {
-    pub(super) const EMPTY: Set = Set(0);
-    pub(super) const UNKNOWN: Set = Set(1);
-    pub(super) const DECLARED_KEY: Set = Set(2);
+impl ValueSet {
+    pub(super) const EMPTY: ValueSet = ValueSet(0);
+    pub(super) const UNKNOWN: ValueSet = ValueSet(1);
+    pub(super) const DECLARED_KEY: ValueSet = ValueSet(2);
 }
 
 /// The possible values of an argument list or result list.
 #[derive(Clone, PartialEq, Eq, Default)]
-pub(super) struct List {
-    pub first: Vec<Set>,
+pub(super) struct ValueList {
+    pub first: Vec<ValueSet>,
     /// The possible values at every position after `first`.
-    pub rest: Set,
+    pub rest: ValueSet,
     /// Whether the list always has exactly `first.len()` values. Otherwise, it may have more or fewer.
     pub is_exact: bool,
 }
 
-impl List {
-    pub(super) fn of(values: impl IntoIterator<Item = Set>) -> List {
-        List { first: Vec::from_iter(values), rest: Set::EMPTY, is_exact: true }
+impl ValueList {
+    pub(super) fn of(values: impl IntoIterator<Item = ValueSet>) -> ValueList {
+        ValueList { first: Vec::from_iter(values), rest: ValueSet::EMPTY, is_exact: true }
     }
 
-    pub(super) fn any_number_of(rest: Set) -> List {
-        List { rest, ..List::default() }
+    pub(super) fn any_number_of(rest: ValueSet) -> ValueList {
+        ValueList { rest, ..ValueList::default() }
     }
 
-    pub(super) fn get(&self, position: usize) -> Set {
+    pub(super) fn get(&self, position: usize) -> ValueSet {
         self.first.get(position).copied().unwrap_or(self.rest)
     }
 
-    pub(super) fn skip(&self, count: usize) -> List {
-        List { first: self.first.iter().skip(count).copied().collect(), ..*self }
+    pub(super) fn skip(&self, count: usize) -> ValueList {
+        ValueList { first: self.first.iter().skip(count).copied().collect(), ..*self }
     }
 
-    pub(super) fn followed_by(mut self, other: List) -> List {
+    pub(super) fn followed_by(mut self, other: ValueList) -> ValueList {
         debug_assert!(self.is_exact);
         self.first.extend(other.first);
-        List { first: self.first, ..other }
+        ValueList { first: self.first, ..other }
     }
 }
 
-pub(super) struct Sets {
-    members: Vec<Rc<[Atom]>>,
-    handles: HashMap<Rc<[Atom]>, Set>,
+pub(super) struct SetInterner {
+    members: Vec<Rc<[AbstractValue]>>,
+    handles: HashMap<Rc<[AbstractValue]>, ValueSet>,
     steps: usize,
     /// Whether a set has grown after it may have been read, which requires another walk.
     pub has_grown: bool,
 }
 
-impl Sets {
-    pub(super) fn new() -> Sets {
-        let mut sets = Sets { members: Vec::new(), handles: HashMap::default(), steps: 0, has_grown: false };
-        for atoms in [&[][..], &[Atom::Unknown], &[Atom::DeclaredKey]] {
+impl SetInterner {
+    pub(super) fn new() -> SetInterner {
+        let mut sets = SetInterner { members: Vec::new(), handles: HashMap::default(), steps: 0, has_grown: false };
+        for atoms in [&[][..], &[AbstractValue::Unknown], &[AbstractValue::DeclaredKey]] {
             sets.handle_of(atoms);
         }
         sets
@@ -97,48 +97,48 @@ impl Sets {
     }
 
     /// Requires: the atoms are sorted and distinct.
-    fn handle_of(&mut self, atoms: &[Atom]) -> Set {
+    fn handle_of(&mut self, atoms: &[AbstractValue]) -> ValueSet {
         self.steps += 4 * atoms.len();
         if let Some(&set) = self.handles.get(atoms) {
             return set;
         }
-        let set = Set(self.members.len() as u32);
-        let atoms = Rc::<[Atom]>::from(atoms);
+        let set = ValueSet(self.members.len() as u32);
+        let atoms = Rc::<[AbstractValue]>::from(atoms);
         self.steps += 20;
         self.members.push(atoms.clone());
         self.handles.insert(atoms, set);
         set
     }
 
-    pub(super) fn single(&mut self, atom: Atom) -> Set {
+    pub(super) fn single(&mut self, atom: AbstractValue) -> ValueSet {
         self.handle_of(&[atom])
     }
 
-    pub(super) fn atoms(&self, set: Set) -> &[Atom] {
+    pub(super) fn atoms(&self, set: ValueSet) -> &[AbstractValue] {
         &self.members[set.0 as usize]
     }
 
-    /// Like [`Sets::atoms`], but counts the work and borrows nothing.
-    pub(super) fn each(&mut self, set: Set) -> Option<impl Iterator<Item = Atom> + use<>> {
+    /// Like [`SetInterner::atoms`], but counts the work and borrows nothing.
+    pub(super) fn each(&mut self, set: ValueSet) -> Option<impl Iterator<Item = AbstractValue> + use<>> {
         let atoms = self.members[set.0 as usize].clone();
         self.spend(atoms.len()).map(|()| (0..atoms.len()).map(move |at| atoms[at]))
     }
 
-    pub(super) fn union(&mut self, one: Set, other: Set) -> Set {
+    pub(super) fn union(&mut self, one: ValueSet, other: ValueSet) -> ValueSet {
         self.steps += 1;
-        if one == other || other == Set::EMPTY {
+        if one == other || other == ValueSet::EMPTY {
             return one;
         }
-        if one == Set::EMPTY {
+        if one == ValueSet::EMPTY {
             return other;
         }
         let mut atoms = [self.atoms(one), self.atoms(other)].concat();
         atoms.sort_unstable();
         atoms.dedup();
-        let is_scalar = |atom: &Atom| *atom < Atom::Table(0);
+        let is_scalar = |atom: &AbstractValue| *atom < AbstractValue::Table(0);
         let scalars = atoms.partition_point(is_scalar);
-        if atoms[0] == Atom::Unknown || scalars > CONSTANTS_MAX {
-            atoms.splice(..scalars, [Atom::Unknown]);
+        if atoms[0] == AbstractValue::Unknown || scalars > CONSTANTS_MAX {
+            atoms.splice(..scalars, [AbstractValue::Unknown]);
         }
         if atoms.len() > ATOMS_MAX {
             self.steps += STEPS_MAX;
@@ -146,23 +146,23 @@ impl Sets {
         self.handle_of(&atoms)
     }
 
-    pub(super) fn union_of_lists(&mut self, one: &List, other: &List) -> List {
+    pub(super) fn union_of_lists(&mut self, one: &ValueList, other: &ValueList) -> ValueList {
         let positions = 0..one.first.len().max(other.first.len());
         let first = positions.map(|at| self.union(one.get(at), other.get(at))).collect();
-        List { first, rest: self.union(one.rest, other.rest), is_exact: false }
+        ValueList { first, rest: self.union(one.rest, other.rest), is_exact: false }
     }
 
     /// Returns the union of all positions in a list.
-    pub(super) fn any_of(&mut self, list: &List) -> Set {
+    pub(super) fn any_of(&mut self, list: &ValueList) -> ValueSet {
         list.first.iter().fold(list.rest, |all, &value| self.union(all, value))
     }
 
-    pub(super) fn grow(&mut self, set: &mut Set, more: Set) {
+    pub(super) fn grow(&mut self, set: &mut ValueSet, more: ValueSet) {
         let grown = self.union(*set, more);
         self.has_grown |= std::mem::replace(set, grown) != grown;
     }
 
-    pub(super) fn grow_list(&mut self, list: &mut List, more: &List) {
+    pub(super) fn grow_list(&mut self, list: &mut ValueList, more: &ValueList) {
         let grown = self.union_of_lists(list, more);
         self.has_grown |= *list != grown;
         *list = grown;

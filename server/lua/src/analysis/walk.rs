@@ -1,6 +1,6 @@
 //! One pass over a function's instructions, following both branches of every test.
 
-use super::sets::{Atom, List, Set};
+use super::sets::{AbstractValue, ValueList, ValueSet};
 use super::{Analysis, CHUNK, TableFacts};
 use crate::code::{Instruction, Op, Operand, Origin, Prototype, Varargs};
 use crate::value::{Str, Value, View};
@@ -11,7 +11,7 @@ const CONSTRUCTORS_MAX: usize = 64;
 
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Register {
-    values: Set,
+    values: ValueSet,
     /// Whether a closure may have captured this register. If so, it can also hold any value of its
     /// [variable](super::Variable).
     is_captured: bool,
@@ -25,9 +25,9 @@ struct Walk<'a, 'l> {
     registers: Vec<Register>,
     /// Whether control can fall through from the previous instruction.
     is_reached: bool,
-    varargs: List,
+    varargs: ValueList,
     /// The variable-length result list left by the previous instruction, and its first register.
-    open: Option<(usize, List)>,
+    open: Option<(usize, ValueList)>,
 }
 
 impl Analysis<'_> {
@@ -44,7 +44,7 @@ impl Analysis<'_> {
         facts.commands.clear();
         if code.varargs == Varargs::Table {
             self.escape_all(&varargs)?;
-            registers.get_mut(count)?.values = Set::UNKNOWN;
+            registers.get_mut(count)?.values = ValueSet::UNKNOWN;
         }
         Walk { analysis: self, function, code, pc: 0, registers, is_reached: true, varargs, open: None }.run()
     }
@@ -90,18 +90,18 @@ impl Walk<'_, '_> {
             Op::NewTable => self.new_table(),
             // Both operands escape, because a metamethod of either one receives both.
             Op::Add | Op::Sub | Op::Mul | Op::Div | Op::Mod | Op::Pow => {
-                self.escape([i.operand_b(), i.operand_c()]).map(|()| Set::UNKNOWN)?
+                self.escape([i.operand_b(), i.operand_c()]).map(|()| ValueSet::UNKNOWN)?
             }
-            Op::Concat => self.escape((i.b..=i.c).map(Operand::Register)).map(|()| Set::UNKNOWN)?,
-            Op::Negate | Op::Length => Set::UNKNOWN,
-            Op::Not => Set::EMPTY,
+            Op::Concat => self.escape((i.b..=i.c).map(Operand::Register)).map(|()| ValueSet::UNKNOWN)?,
+            Op::Negate | Op::Length => ValueSet::UNKNOWN,
+            Op::Not => ValueSet::EMPTY,
             _ => return self.statement(i, (a, b, c)),
         };
         self.set(a, value)
     }
 
     /// Returns the table of the constructor at this instruction.
-    fn new_table(&mut self) -> Set {
+    fn new_table(&mut self) -> ValueSet {
         let Analysis { functions, tables, sets, .. } = &mut *self.analysis;
         let constructors = &mut functions[self.function].constructors;
         let known =
@@ -111,13 +111,13 @@ impl Walk<'_, '_> {
             tables.push(TableFacts::default());
             tables.len() - 1
         });
-        sets.single(Atom::Table(table))
+        sets.single(AbstractValue::Table(table))
     }
 
     /// Interprets an instruction that does more than set register `a`.
     fn statement(&mut self, i: Instruction, (a, b, c): (usize, usize, usize)) -> Option<()> {
         match i.op.general() {
-            Op::LoadNil => (a..=b).try_for_each(|at| self.set(at, Set::EMPTY))?,
+            Op::LoadNil => (a..=b).try_for_each(|at| self.set(at, ValueSet::EMPTY))?,
             Op::SetUpvalue => {
                 let value = self.get(a)?;
                 let Analysis { functions, variables, sets, .. } = &mut *self.analysis;
@@ -166,7 +166,7 @@ impl Walk<'_, '_> {
     fn jump(&mut self, i: Instruction, (a, b, c): (usize, usize, usize)) -> Option<()> {
         match i.op.general() {
             Op::LoadBool => {
-                self.set(a, Set::EMPTY)?;
+                self.set(a, ValueSet::EMPTY)?;
                 self.is_reached = false;
                 self.branch(i.c.into())
             }
@@ -174,12 +174,12 @@ impl Walk<'_, '_> {
                 self.is_reached = false;
                 self.branch(i.x())
             }
-            Op::ForLoop => self.set(a + 3, Set::UNKNOWN).and_then(|()| self.branch(i.x())),
+            Op::ForLoop => self.set(a + 3, ValueSet::UNKNOWN).and_then(|()| self.branch(i.x())),
             // A comparison calls a metamethod only if both operands have it, in which case both have already escaped.
             Op::Equal | Op::Less | Op::LessEqual | Op::Test => self.branch(1),
             Op::TestSet => {
                 self.branch(1)?;
-                let value = if c == 0 { Set::EMPTY } else { self.get(b)? };
+                let value = if c == 0 { ValueSet::EMPTY } else { self.get(b)? };
                 self.set(a, value)
             }
             Op::ForIn => {
@@ -215,7 +215,7 @@ impl Walk<'_, '_> {
         sets.spend(1).map(|()| has_grown)
     }
 
-    fn leave(&mut self, results: &List) -> Option<()> {
+    fn leave(&mut self, results: &ValueList) -> Option<()> {
         self.is_reached = false;
         let facts = &mut self.analysis.functions[self.function];
         // Only the host gets the results of the chunk.
@@ -226,7 +226,7 @@ impl Walk<'_, '_> {
     }
 
     fn closure(&mut self, a: usize, child: usize) -> Option<()> {
-        let function = Atom::Function(self.analysis.functions[self.function].first_child + child);
+        let function = AbstractValue::Function(self.analysis.functions[self.function].first_child + child);
         let function = self.analysis.sets.single(function);
         self.set(a, function)?;
         for capture in self.code.children[child].captures.iter() {
@@ -239,13 +239,13 @@ impl Walk<'_, '_> {
         Some(())
     }
 
-    fn get(&mut self, at: usize) -> Option<Set> {
+    fn get(&mut self, at: usize) -> Option<ValueSet> {
         let Register { values, is_captured } = *self.registers.get(at)?;
         let shared = is_captured.then(|| self.analysis.variables.get(&(self.function, at)).copied());
         Some(self.analysis.sets.union(values, shared.flatten().unwrap_or_default()))
     }
 
-    fn set(&mut self, at: usize, values: Set) -> Option<()> {
+    fn set(&mut self, at: usize, values: ValueSet) -> Option<()> {
         let register = self.registers.get_mut(at)?;
         register.values = values;
         if register.is_captured {
@@ -255,14 +255,14 @@ impl Walk<'_, '_> {
     }
 
     /// Returns `count` registers, or all up to the top of the stack.
-    fn list(&mut self, from: usize, count: Option<usize>) -> Option<List> {
-        let (end, open) = count.map(|count| (from + count, List::of([]))).or_else(|| self.open.take())?;
-        let first: Vec<Set> = (from..end).map(|at| self.get(at)).collect::<Option<_>>()?;
-        Some(List::of(first).followed_by(open))
+    fn list(&mut self, from: usize, count: Option<usize>) -> Option<ValueList> {
+        let (end, open) = count.map(|count| (from + count, ValueList::of([]))).or_else(|| self.open.take())?;
+        let first: Vec<ValueSet> = (from..end).map(|at| self.get(at)).collect::<Option<_>>()?;
+        Some(ValueList::of(first).followed_by(open))
     }
 
     /// Sets `count` registers, or as many as there are values.
-    fn set_list(&mut self, from: usize, count: Option<usize>, values: List) -> Option<()> {
+    fn set_list(&mut self, from: usize, count: Option<usize>, values: ValueList) -> Option<()> {
         self.analysis.sets.spend(values.first.len())?;
         match count {
             Some(count) => (0..count).try_for_each(|at| self.set(from + at, values.get(at)))?,
@@ -271,15 +271,15 @@ impl Walk<'_, '_> {
         Some(())
     }
 
-    fn constant(&mut self, value: Value) -> Set {
+    fn constant(&mut self, value: Value) -> ValueSet {
         match value.view() {
-            View::Str(text) => self.analysis.sets.single(Atom::Text(text.0)),
-            View::Number(number) => self.analysis.sets.single(Atom::Number(number.to_bits())),
-            _ => Set::EMPTY,
+            View::Str(text) => self.analysis.sets.single(AbstractValue::Text(text.0)),
+            View::Number(number) => self.analysis.sets.single(AbstractValue::Number(number.to_bits())),
+            _ => ValueSet::EMPTY,
         }
     }
 
-    fn operand(&mut self, operand: Operand) -> Option<Set> {
+    fn operand(&mut self, operand: Operand) -> Option<ValueSet> {
         match operand {
             Operand::Register(at) => self.get(at.into()),
             Operand::Constant(at) => Some(self.constant(self.code.constants[usize::from(at)])),
@@ -295,6 +295,6 @@ impl Walk<'_, '_> {
     fn name(&mut self, key: Operand) -> Option<Option<Str>> {
         let values = self.operand(key)?;
         self.analysis.escape(values)?;
-        Some(if let [Atom::Text(text)] = self.analysis.sets.atoms(values) { Some(Str(*text)) } else { None })
+        Some(if let [AbstractValue::Text(text)] = self.analysis.sets.atoms(values) { Some(Str(*text)) } else { None })
     }
 }

@@ -2,8 +2,8 @@
 
 use super::Compiler;
 use super::lexer::{Token, Word};
-use super::operands::{Expr, Place};
-use super::operators::{Binary, UNARY_PRIORITY};
+use super::operands::{Expr, ExprKind};
+use super::operators::{BinaryOp, UNARY_PRIORITY};
 use crate::code::{Instruction, LIST_BATCH, Op, Operand, Varargs, pack_size};
 use crate::value::{Result, Str};
 
@@ -48,7 +48,7 @@ impl Compiler<'_> {
             _ => self.simple_expression(),
         }?;
         while let Some((operator, _, right)) =
-            Binary::of(self.token()).filter(|&(_, left, _)| left > priority)
+            BinaryOp::of(self.token()).filter(|&(_, left, _)| left > priority)
         {
             self.lexer.advance()?;
             self.begin_binary(operator, &mut left)?;
@@ -68,10 +68,10 @@ impl Compiler<'_> {
 
     fn simple_expression(&mut self) -> Result<Expr> {
         let place = match self.token() {
-            Token::Number(number) => Place::Number(number),
-            Token::String(string) => Place::Constant(self.constant(string.into())?),
-            Token::Word(Word::Nil) => Place::Nil,
-            Token::Word(word @ (Word::True | Word::False)) => Place::Bool(word == Word::True),
+            Token::Number(number) => ExprKind::Number(number),
+            Token::String(string) => ExprKind::Constant(self.constant(string.into())?),
+            Token::Word(Word::Nil) => ExprKind::Nil,
+            Token::Word(word @ (Word::True | Word::False)) => ExprKind::Bool(word == Word::True),
             Token::Dots => self.dots()?,
             _ => return self.suffixed_expression(),
         };
@@ -79,12 +79,12 @@ impl Compiler<'_> {
         Ok(place.into())
     }
 
-    fn dots(&mut self) -> Result<Place> {
+    fn dots(&mut self) -> Result<ExprKind> {
         if self.function.prototype.varargs == Varargs::Dropped {
             return self.fail("cannot use '...' outside a vararg function");
         }
         self.function.prototype.varargs = Varargs::Dots;
-        self.emit(Op::Vararg, 0, 1, 0).map(Place::Vararg)
+        self.emit(Op::Vararg, 0, 1, 0).map(ExprKind::Vararg)
     }
 
     pub(super) fn variable(&mut self) -> Result<Expr> {
@@ -127,7 +127,7 @@ impl Compiler<'_> {
     }
 
     fn string_constant(&mut self, string: Str) -> Result<Expr> {
-        Ok(Place::Constant(self.constant(string.into())?).into())
+        Ok(ExprKind::Constant(self.constant(string.into())?).into())
     }
 
     /// Parses `[key]`.
@@ -144,13 +144,13 @@ impl Compiler<'_> {
         let table = self.put_into_any(&mut table)?;
         self.lexer.advance()?;
         let mut key = self.name_as_key()?;
-        Ok(Place::Indexed { table, key: self.operand(&mut key)? }.into())
+        Ok(ExprKind::Indexed { table, key: self.operand(&mut key)? }.into())
     }
 
     fn index(&mut self, mut table: Expr) -> Result<Expr> {
         let table = self.put_into_any(&mut table)?;
         let mut key = self.bracketed_key()?;
-        Ok(Place::Indexed { table, key: self.operand(&mut key)? }.into())
+        Ok(ExprKind::Indexed { table, key: self.operand(&mut key)? }.into())
     }
 
     /// Parses `:name` before a call. Returns the method's register. The object is in the next register.
@@ -175,14 +175,14 @@ impl Compiler<'_> {
             Token::String(_) => self.simple_expression(),
             _ => self.fail("function arguments expected"),
         }?;
-        if !last.is_multiple() && last.place != Place::Nowhere {
+        if !last.is_multiple() && last.place != ExprKind::Nowhere {
             self.put_into_next(&mut last)?;
         }
         let count = if last.is_multiple() { 0 } else { self.function.free_register - function };
         let pc = self.emit(Op::Call, function, count, 2)?;
         self.set_line(line);
         self.function.free_register = function + 1;
-        Ok(Place::Call(pc).into())
+        Ok(ExprKind::Call(pc).into())
     }
 
     /// Parses `(arguments)`, and returns the last argument.
@@ -193,7 +193,7 @@ impl Compiler<'_> {
         }
         self.lexer.advance()?;
         let last =
-            if self.token() == Token::Sign(b')') { Place::Nowhere.into() } else { self.expression_list()?.0 };
+            if self.token() == Token::Sign(b')') { ExprKind::Nowhere.into() } else { self.expression_list()?.0 };
         self.set_value_count(&last, None)?;
         self.expect_closing(Token::Sign(b')'), Token::Sign(b'('), line)?;
         Ok(last)
@@ -202,7 +202,7 @@ impl Compiler<'_> {
     fn constructor(&mut self) -> Result<Expr> {
         let line = self.lexer.line;
         let pc = self.emit(Op::NewTable, 0, 0, 0)?;
-        let table = self.put_into_next(&mut Place::Result(pc).into())?;
+        let table = self.put_into_next(&mut ExprKind::Result(pc).into())?;
         let mut constructor = Constructor { table, items: 0, fields: 0, waiting: 0, last: None };
         self.lexer.advance()?;
         while self.token() != Token::Sign(b'}') {
@@ -219,7 +219,7 @@ impl Compiler<'_> {
             pack_size(constructor.items),
             pack_size(constructor.fields),
         );
-        Ok(Place::Register(table).into())
+        Ok(ExprKind::Register(table).into())
     }
 
     fn constructor_entry(&mut self, constructor: &mut Constructor) -> Result<()> {
@@ -250,7 +250,7 @@ impl Compiler<'_> {
         self.expect(Token::Sign(b'='))?;
         let key = self.operand(&mut key)?;
         let mut value = self.expression()?;
-        self.store(Place::Indexed { table, key }, &mut value)?;
+        self.store(ExprKind::Indexed { table, key }, &mut value)?;
         self.function.free_register = free_register;
         Ok(())
     }
@@ -291,7 +291,7 @@ impl Compiler<'_> {
         self.statements()?;
         self.expect_closing(Token::Word(Word::End), Token::Word(Word::Function), line)?;
         let child = self.close_function()?;
-        Ok(Place::Result(self.emit_x(Op::Closure, 0, child)?).into())
+        Ok(ExprKind::Result(self.emit_x(Op::Closure, 0, child)?).into())
     }
 
     fn parameters(&mut self, is_method: bool) -> Result<()> {

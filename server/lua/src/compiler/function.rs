@@ -3,7 +3,7 @@
 use super::Compiler;
 use super::jumps::JumpList;
 use super::lexer::Lexer;
-use super::operands::Place;
+use super::operands::ExprKind;
 use crate::code::{Capture, Instruction, Local, Op, Operand, Origin, Prototype, Varargs};
 use crate::heap::strings::Strings;
 use crate::meter::{Buffer, Reservation};
@@ -243,16 +243,16 @@ impl Compiler<'_> {
     }
 
     /// Returns the variable that a name refers to.
-    pub(super) fn resolve(&mut self, name: Str) -> Result<Place> {
+    pub(super) fn resolve(&mut self, name: Str) -> Result<ExprKind> {
         if let Some(register) = self.function.find_local(name) {
-            return Ok(Place::Local(register));
+            return Ok(ExprKind::Local(register));
         }
         let searched: usize = self.enclosing.iter().map(|function| 1 + usize::from(function.active)).sum();
         self.lexer.meter.charge(searched)?;
         let mut functions = self.enclosing.iter().enumerate().rev();
         let Some((owner, register)) = functions.find_map(|(level, it)| Some((level, it.find_local(name)?)))
         else {
-            return self.constant(name.into()).map(Place::Global);
+            return self.constant(name.into()).map(ExprKind::Global);
         };
         if let Some(block) =
             self.enclosing[owner].blocks.iter_mut().rfind(|block| block.outer_locals <= register)
@@ -265,7 +265,7 @@ impl Compiler<'_> {
             index = self.capture(level, Capture { name, origin })?;
             origin = Origin::Upvalue(index);
         }
-        Ok(Place::Upvalue(index))
+        Ok(ExprKind::Upvalue(index))
     }
 
     /// Returns the index of an upvalue of the function at a level of nesting, and adds it if necessary.

@@ -2,7 +2,7 @@
 
 use super::{short_source, until_nul};
 use crate::heap::Heap;
-use crate::meter::{Buffer, Meter, PIECE};
+use crate::meter::{Buffer, Meter, CHUNK_LEN};
 use crate::number;
 use crate::value::{Error, Result, Str};
 use std::fmt;
@@ -182,11 +182,11 @@ impl<'a> Lexer<'a> {
     #[inline]
     fn take_while(&mut self, accepts: impl Fn(u8) -> bool) -> Result<&'a [u8]> {
         let mut len = 0;
-        for piece in self.rest.chunks(PIECE) {
+        for piece in self.rest.chunks(CHUNK_LEN) {
             let accepted = piece.iter().take_while(|&&byte| accepts(byte)).count();
             len += accepted;
             self.meter.charge(1 + accepted / 2)?;
-            if accepted < PIECE {
+            if accepted < CHUNK_LEN {
                 break;
             }
         }

@@ -13,7 +13,7 @@ mod statements;
 
 use crate::code::{Prototype, Varargs};
 use crate::heap::Heap;
-use crate::meter::{Meter, PIECE};
+use crate::meter::{Meter, CHUNK_LEN};
 use crate::value::{Result, Str};
 use function::FunctionState;
 use lexer::{Lexer, Token};
@@ -54,7 +54,7 @@ pub(crate) fn compile(
 /// Returns the bytes before the first NUL, as C would see them. The length is capped to bound the time spent on names
 /// and messages.
 pub(crate) fn until_nul(text: &[u8]) -> &[u8] {
-    let text = &text[..text.len().min(32 * PIECE)];
+    let text = &text[..text.len().min(32 * CHUNK_LEN)];
     &text[..memchr::memchr(0, text).unwrap_or(text.len())]
 }
 

@@ -7,7 +7,7 @@ use crate::value::{Result, Value};
 
 /// Where the value of an expression is.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Place {
+pub(super) enum ExprKind {
     /// An empty list of expressions.
     Nowhere,
     Nil,
@@ -36,14 +36,14 @@ pub(super) enum Place {
 
 #[derive(Clone, Copy)]
 pub(super) struct Expr {
-    pub place: Place,
+    pub place: ExprKind,
     /// The jumps that leave the expression early because it is true.
     pub if_true: JumpList,
     pub if_false: JumpList,
 }
 
-impl From<Place> for Expr {
-    fn from(place: Place) -> Expr {
+impl From<ExprKind> for Expr {
+    fn from(place: ExprKind) -> Expr {
         Expr { place, if_true: None, if_false: None }
     }
 }
@@ -55,21 +55,21 @@ impl Expr {
 
     pub(super) fn numeral(&self) -> Option<f64> {
         match self.place {
-            Place::Number(number) if !self.has_jumps() => Some(number),
+            ExprKind::Number(number) if !self.has_jumps() => Some(number),
             _ => None,
         }
     }
 
     /// Whether the expression can have any number of values.
     pub(super) fn is_multiple(&self) -> bool {
-        matches!(self.place, Place::Call(_) | Place::Vararg(_))
+        matches!(self.place, ExprKind::Call(_) | ExprKind::Vararg(_))
     }
 }
 
 impl Compiler<'_> {
     /// Frees the register of a temporary value.
     pub(super) fn release_expr(&mut self, expr: &Expr) {
-        if let Place::Register(register) = expr.place {
+        if let ExprKind::Register(register) = expr.place {
             self.release(Operand::Register(register));
         }
     }
@@ -78,8 +78,8 @@ impl Compiler<'_> {
     pub(super) fn set_value_count(&mut self, expr: &Expr, count: Option<u8>) -> Result<()> {
         let encoded = count.map_or(0, |count| count + 1);
         match expr.place {
-            Place::Call(pc) => self.instruction(pc).c = encoded,
-            Place::Vararg(pc) => {
+            ExprKind::Call(pc) => self.instruction(pc).c = encoded,
+            ExprKind::Vararg(pc) => {
                 let first = self.reserve_registers(1)?;
                 *self.instruction(pc) = Instruction::new(Op::Vararg, first, encoded, 0);
             }
@@ -91,24 +91,24 @@ impl Compiler<'_> {
     /// Emits the load of a variable, or truncates a multi-value expression to its first value.
     pub(super) fn read(&mut self, expr: &mut Expr) -> Result<()> {
         expr.place = match expr.place {
-            Place::Local(register) => Place::Register(register),
-            Place::Upvalue(index) => Place::Result(self.emit(Op::GetUpvalue, 0, index, 0)?),
-            Place::Global(name) => Place::Result(self.emit_x(Op::GetGlobal, 0, name)?),
-            Place::Indexed { table, key } => {
+            ExprKind::Local(register) => ExprKind::Register(register),
+            ExprKind::Upvalue(index) => ExprKind::Result(self.emit(Op::GetUpvalue, 0, index, 0)?),
+            ExprKind::Global(name) => ExprKind::Result(self.emit_x(Op::GetGlobal, 0, name)?),
+            ExprKind::Indexed { table, key } => {
                 let table = Operand::Register(table);
                 self.release(key);
                 self.release(table);
-                Place::Result(self.emit_instruction(Instruction::with_operands(
+                ExprKind::Result(self.emit_instruction(Instruction::with_operands(
                     Op::GetTable,
                     0,
                     table,
                     key,
                 ))?)
             }
-            Place::Call(pc) => Place::Register(self.instruction(pc).a),
-            Place::Vararg(pc) => {
+            ExprKind::Call(pc) => ExprKind::Register(self.instruction(pc).a),
+            ExprKind::Vararg(pc) => {
                 self.instruction(pc).b = 2;
-                Place::Result(pc)
+                ExprKind::Result(pc)
             }
             place => place,
         };
@@ -119,19 +119,19 @@ impl Compiler<'_> {
     fn load_into(&mut self, expr: &mut Expr, register: u8) -> Result<()> {
         self.read(expr)?;
         match expr.place {
-            Place::Nil => self.emit_nil(register, 1)?,
-            Place::Bool(is_true) => _ = self.emit(Op::LoadBool, register, is_true.into(), 0)?,
-            Place::Constant(index) => _ = self.emit_x(Op::LoadConstant, register, index)?,
-            Place::Number(number) => {
+            ExprKind::Nil => self.emit_nil(register, 1)?,
+            ExprKind::Bool(is_true) => _ = self.emit(Op::LoadBool, register, is_true.into(), 0)?,
+            ExprKind::Constant(index) => _ = self.emit_x(Op::LoadConstant, register, index)?,
+            ExprKind::Number(number) => {
                 let index = self.constant(number.into())?;
                 self.emit_x(Op::LoadConstant, register, index)?;
             }
-            Place::Result(pc) => self.instruction(pc).a = register,
-            Place::Register(source) if source == register => {}
-            Place::Register(source) => _ = self.emit(Op::Move, register, source, 0)?,
+            ExprKind::Result(pc) => self.instruction(pc).a = register,
+            ExprKind::Register(source) if source == register => {}
+            ExprKind::Register(source) => _ = self.emit(Op::Move, register, source, 0)?,
             _ => return Ok(()),
         }
-        expr.place = Place::Register(register);
+        expr.place = ExprKind::Register(register);
         Ok(())
     }
 
@@ -139,7 +139,7 @@ impl Compiler<'_> {
     /// may read it.
     pub(super) fn load_for_test(&mut self, expr: &mut Expr) -> Result<u8> {
         let register = match expr.place {
-            Place::Register(register) => register,
+            ExprKind::Register(register) => register,
             _ => self.reserve_registers(1)?,
         };
         self.load_into(expr, register)?;
@@ -150,8 +150,8 @@ impl Compiler<'_> {
     /// Loads the value into a register on all paths, including the expression's jumps.
     fn put_into(&mut self, expr: &mut Expr, register: u8) -> Result<()> {
         self.load_into(expr, register)?;
-        let is_condition = matches!(expr.place, Place::Condition(_));
-        if let Place::Condition(jump) = expr.place {
+        let is_condition = matches!(expr.place, ExprKind::Condition(_));
+        if let ExprKind::Condition(jump) = expr.place {
             expr.if_true = self.join_jumps(expr.if_true, Some(jump))?;
         }
         if expr.has_jumps() {
@@ -169,7 +169,7 @@ impl Compiler<'_> {
             self.patch_with_values(expr.if_false, Some(register), end, load_false)?;
             self.patch_with_values(expr.if_true, Some(register), end, load_true)?;
         }
-        *expr = Place::Register(register).into();
+        *expr = ExprKind::Register(register).into();
         Ok(())
     }
 
@@ -186,8 +186,8 @@ impl Compiler<'_> {
     pub(super) fn put_into_any(&mut self, expr: &mut Expr) -> Result<u8> {
         self.read(expr)?;
         match expr.place {
-            Place::Register(register) if !expr.has_jumps() => Ok(register),
-            Place::Register(register) if register >= self.function.active => {
+            ExprKind::Register(register) if !expr.has_jumps() => Ok(register),
+            ExprKind::Register(register) if register >= self.function.active => {
                 self.put_into(expr, register)?;
                 Ok(register)
             }
@@ -205,30 +205,30 @@ impl Compiler<'_> {
     pub(super) fn operand(&mut self, expr: &mut Expr) -> Result<Operand> {
         self.settle(expr)?;
         let literal = match expr.place {
-            Place::Nil => Some(Value::NIL),
-            Place::Bool(is_true) => Some(is_true.into()),
-            Place::Number(number) => Some(number.into()),
+            ExprKind::Nil => Some(Value::NIL),
+            ExprKind::Bool(is_true) => Some(is_true.into()),
+            ExprKind::Number(number) => Some(number.into()),
             _ => None,
         };
         if let Some(literal) = literal.filter(|_| self.function.prototype.constants.len() <= u8::MAX.into()) {
-            expr.place = Place::Constant(self.constant(literal)?);
+            expr.place = ExprKind::Constant(self.constant(literal)?);
         }
         match expr.place {
-            Place::Constant(index @ ..=255) => Ok(Operand::Constant(index as u8)),
+            ExprKind::Constant(index @ ..=255) => Ok(Operand::Constant(index as u8)),
             _ => self.put_into_any(expr).map(Operand::Register),
         }
     }
 
     /// Assigns a value. Requires: `variable` is a variable or a field.
-    pub(super) fn store(&mut self, variable: Place, value: &mut Expr) -> Result<()> {
+    pub(super) fn store(&mut self, variable: ExprKind, value: &mut Expr) -> Result<()> {
         let instruction = match variable {
-            Place::Local(register) => {
+            ExprKind::Local(register) => {
                 self.release_expr(value);
                 return self.put_into(value, register);
             }
-            Place::Upvalue(index) => Instruction::new(Op::SetUpvalue, self.put_into_any(value)?, index, 0),
-            Place::Global(name) => Instruction::with_x(Op::SetGlobal, self.put_into_any(value)?, name),
-            Place::Indexed { table, key } => {
+            ExprKind::Upvalue(index) => Instruction::new(Op::SetUpvalue, self.put_into_any(value)?, index, 0),
+            ExprKind::Global(name) => Instruction::with_x(Op::SetGlobal, self.put_into_any(value)?, name),
+            ExprKind::Indexed { table, key } => {
                 Instruction::with_operands(Op::SetTable, table, key, self.operand(value)?)
             }
             _ => unreachable!("the parser assigns only to variables"),

@@ -3,7 +3,7 @@
 use super::Compiler;
 use super::jumps::JumpList;
 use super::lexer::{Token, Word};
-use super::operands::{Expr, Place};
+use super::operands::{Expr, ExprKind};
 use crate::code::{Instruction, Op};
 use crate::value::Result;
 
@@ -11,7 +11,7 @@ use crate::value::Result;
 pub(super) const UNARY_PRIORITY: u8 = 8;
 
 #[derive(Clone, Copy)]
-pub(super) enum Binary {
+pub(super) enum BinaryOp {
     Arithmetic(Op),
     Concat,
     /// A comparison and its expected result, which is false for `~=`.
@@ -22,25 +22,25 @@ pub(super) enum Binary {
     Or,
 }
 
-impl Binary {
+impl BinaryOp {
     /// Returns the operator of a token, and how tightly it binds to the left and to the right.
-    pub(super) fn of(token: Token) -> Option<(Binary, u8, u8)> {
+    pub(super) fn of(token: Token) -> Option<(BinaryOp, u8, u8)> {
         Some(match token {
-            Token::Sign(b'^') => (Binary::Arithmetic(Op::Pow), 10, 9),
-            Token::Sign(b'*') => (Binary::Arithmetic(Op::Mul), 7, 7),
-            Token::Sign(b'/') => (Binary::Arithmetic(Op::Div), 7, 7),
-            Token::Sign(b'%') => (Binary::Arithmetic(Op::Mod), 7, 7),
-            Token::Sign(b'+') => (Binary::Arithmetic(Op::Add), 6, 6),
-            Token::Sign(b'-') => (Binary::Arithmetic(Op::Sub), 6, 6),
-            Token::Concat => (Binary::Concat, 5, 4),
-            Token::Comparison(b'=') => (Binary::Comparison(Op::Equal, true), 3, 3),
-            Token::Comparison(b'~') => (Binary::Comparison(Op::Equal, false), 3, 3),
-            Token::Sign(b'<') => (Binary::Comparison(Op::Less, true), 3, 3),
-            Token::Comparison(b'<') => (Binary::Comparison(Op::LessEqual, true), 3, 3),
-            Token::Sign(b'>') => (Binary::Mirrored(Op::Less), 3, 3),
-            Token::Comparison(b'>') => (Binary::Mirrored(Op::LessEqual), 3, 3),
-            Token::Word(Word::And) => (Binary::And, 2, 2),
-            Token::Word(Word::Or) => (Binary::Or, 1, 1),
+            Token::Sign(b'^') => (BinaryOp::Arithmetic(Op::Pow), 10, 9),
+            Token::Sign(b'*') => (BinaryOp::Arithmetic(Op::Mul), 7, 7),
+            Token::Sign(b'/') => (BinaryOp::Arithmetic(Op::Div), 7, 7),
+            Token::Sign(b'%') => (BinaryOp::Arithmetic(Op::Mod), 7, 7),
+            Token::Sign(b'+') => (BinaryOp::Arithmetic(Op::Add), 6, 6),
+            Token::Sign(b'-') => (BinaryOp::Arithmetic(Op::Sub), 6, 6),
+            Token::Concat => (BinaryOp::Concat, 5, 4),
+            Token::Comparison(b'=') => (BinaryOp::Comparison(Op::Equal, true), 3, 3),
+            Token::Comparison(b'~') => (BinaryOp::Comparison(Op::Equal, false), 3, 3),
+            Token::Sign(b'<') => (BinaryOp::Comparison(Op::Less, true), 3, 3),
+            Token::Comparison(b'<') => (BinaryOp::Comparison(Op::LessEqual, true), 3, 3),
+            Token::Sign(b'>') => (BinaryOp::Mirrored(Op::Less), 3, 3),
+            Token::Comparison(b'>') => (BinaryOp::Mirrored(Op::LessEqual), 3, 3),
+            Token::Word(Word::And) => (BinaryOp::And, 2, 2),
+            Token::Word(Word::Or) => (BinaryOp::Or, 1, 1),
             _ => return None,
         })
     }
@@ -53,7 +53,7 @@ impl Compiler<'_> {
 
     /// Emits a jump that is taken if the expression's truthiness equals `truth`.
     fn jump_if(&mut self, expr: &mut Expr, truth: bool) -> Result<JumpList> {
-        if let Place::Result(pc) = expr.place
+        if let ExprKind::Result(pc) = expr.place
             && let Instruction { op: Op::Not, b, .. } = *self.instruction(pc)
         {
             self.function.prototype.code.pop();
@@ -68,8 +68,8 @@ impl Compiler<'_> {
     pub(super) fn continue_if_true(&mut self, expr: &mut Expr) -> Result<()> {
         self.read(expr)?;
         let jump = match expr.place {
-            Place::Constant(_) | Place::Number(_) | Place::Bool(true) => None,
-            Place::Condition(jump) => {
+            ExprKind::Constant(_) | ExprKind::Number(_) | ExprKind::Bool(true) => None,
+            ExprKind::Condition(jump) => {
                 self.invert(jump);
                 Some(jump)
             }
@@ -82,8 +82,8 @@ impl Compiler<'_> {
     fn continue_if_false(&mut self, expr: &mut Expr) -> Result<()> {
         self.read(expr)?;
         let jump = match expr.place {
-            Place::Nil | Place::Bool(false) => None,
-            Place::Condition(jump) => Some(jump),
+            ExprKind::Nil | ExprKind::Bool(false) => None,
+            ExprKind::Condition(jump) => Some(jump),
             _ => self.jump_if(expr, true)?,
         };
         expr.if_true = self.join_jumps(expr.if_true, jump)?;
@@ -94,11 +94,11 @@ impl Compiler<'_> {
     pub(super) fn apply_unary(&mut self, op: Op, expr: &mut Expr) -> Result<()> {
         expr.place = match (op, expr.numeral()) {
             (Op::Not, _) => return self.apply_not(expr),
-            (Op::Negate, Some(number)) => Place::Number(-number),
+            (Op::Negate, Some(number)) => ExprKind::Number(-number),
             _ => {
                 let register = self.put_into_any(expr)?;
                 self.release_expr(expr);
-                Place::Result(self.emit(op, 0, register, 0)?)
+                ExprKind::Result(self.emit(op, 0, register, 0)?)
             }
         };
         Ok(())
@@ -107,12 +107,12 @@ impl Compiler<'_> {
     fn apply_not(&mut self, expr: &mut Expr) -> Result<()> {
         self.read(expr)?;
         match expr.place {
-            Place::Nil | Place::Bool(false) => expr.place = Place::Bool(true),
-            Place::Constant(_) | Place::Number(_) | Place::Bool(true) => expr.place = Place::Bool(false),
-            Place::Condition(jump) => self.invert(jump),
+            ExprKind::Nil | ExprKind::Bool(false) => expr.place = ExprKind::Bool(true),
+            ExprKind::Constant(_) | ExprKind::Number(_) | ExprKind::Bool(true) => expr.place = ExprKind::Bool(false),
+            ExprKind::Condition(jump) => self.invert(jump),
             _ => {
                 let register = self.load_for_test(expr)?;
-                expr.place = Place::Result(self.emit(Op::Not, 0, register, 0)?);
+                expr.place = ExprKind::Result(self.emit(Op::Not, 0, register, 0)?);
             }
         }
         std::mem::swap(&mut expr.if_true, &mut expr.if_false);
@@ -121,51 +121,51 @@ impl Compiler<'_> {
     }
 
     /// Prepares the left operand, before the right one is parsed.
-    pub(super) fn begin_binary(&mut self, operator: Binary, left: &mut Expr) -> Result<()> {
+    pub(super) fn begin_binary(&mut self, operator: BinaryOp, left: &mut Expr) -> Result<()> {
         match operator {
-            Binary::And => self.continue_if_true(left),
-            Binary::Or => self.continue_if_false(left),
-            Binary::Concat => self.put_into_next(left).map(drop),
-            Binary::Arithmetic(_) if left.numeral().is_some() => Ok(()),
+            BinaryOp::And => self.continue_if_true(left),
+            BinaryOp::Or => self.continue_if_false(left),
+            BinaryOp::Concat => self.put_into_next(left).map(drop),
+            BinaryOp::Arithmetic(_) if left.numeral().is_some() => Ok(()),
             _ => self.operand(left).map(drop),
         }
     }
 
     pub(super) fn finish_binary(
         &mut self,
-        operator: Binary,
+        operator: BinaryOp,
         mut left: Expr,
         mut right: Expr,
     ) -> Result<Expr> {
         match operator {
-            Binary::And => {
+            BinaryOp::And => {
                 self.read(&mut right)?;
                 Ok(Expr { if_false: self.join_jumps(right.if_false, left.if_false)?, ..right })
             }
-            Binary::Or => {
+            BinaryOp::Or => {
                 self.read(&mut right)?;
                 Ok(Expr { if_true: self.join_jumps(right.if_true, left.if_true)?, ..right })
             }
-            Binary::Concat => self.concat(&mut left, &mut right).map(Expr::from),
-            Binary::Arithmetic(op) => self.arithmetic(op, &mut left, &mut right).map(Expr::from),
-            Binary::Comparison(op, _) | Binary::Mirrored(op) => {
+            BinaryOp::Concat => self.concat(&mut left, &mut right).map(Expr::from),
+            BinaryOp::Arithmetic(op) => self.arithmetic(op, &mut left, &mut right).map(Expr::from),
+            BinaryOp::Comparison(op, _) | BinaryOp::Mirrored(op) => {
                 let (b, c) = (self.operand(&mut left)?, self.operand(&mut right)?);
                 self.release(c);
                 self.release(b);
                 let test = match operator {
-                    Binary::Comparison(_, holds) => Instruction::with_operands(op, holds.into(), b, c),
+                    BinaryOp::Comparison(_, holds) => Instruction::with_operands(op, holds.into(), b, c),
                     _ => Instruction::with_operands(op, 1, c, b),
                 };
-                Ok(Place::Condition(self.emit_test(test)?).into())
+                Ok(ExprKind::Condition(self.emit_test(test)?).into())
             }
         }
     }
 
     /// One instruction concatenates all operands of `a .. b .. c`.
-    fn concat(&mut self, left: &mut Expr, right: &mut Expr) -> Result<Place> {
+    fn concat(&mut self, left: &mut Expr, right: &mut Expr) -> Result<ExprKind> {
         self.settle(right)?;
         let first = self.put_into_any(left)?;
-        if let Place::Result(pc) = right.place
+        if let ExprKind::Result(pc) = right.place
             && self.instruction(pc).op == Op::Concat
         {
             self.release_expr(left);
@@ -175,19 +175,19 @@ impl Compiler<'_> {
         let last = self.put_into_next(right)?;
         self.release_expr(right);
         self.release_expr(left);
-        self.emit(Op::Concat, 0, first, last).map(Place::Result)
+        self.emit(Op::Concat, 0, first, last).map(ExprKind::Result)
     }
 
-    fn arithmetic(&mut self, op: Op, left: &mut Expr, right: &mut Expr) -> Result<Place> {
+    fn arithmetic(&mut self, op: Op, left: &mut Expr, right: &mut Expr) -> Result<ExprKind> {
         if let (Some(left), Some(right)) = (left.numeral(), right.numeral()) {
             let result = op.compute(left, right);
             if !result.is_nan() && (right != 0.0 || op != Op::Div) {
-                return Ok(Place::Number(result));
+                return Ok(ExprKind::Number(result));
             }
         }
         let (c, b) = (self.operand(right)?, self.operand(left)?);
         self.release(c);
         self.release(b);
-        self.emit_instruction(Instruction::with_operands(op, 0, b, c)).map(Place::Result)
+        self.emit_instruction(Instruction::with_operands(op, 0, b, c)).map(ExprKind::Result)
     }
 }

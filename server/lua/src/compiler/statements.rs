@@ -3,7 +3,7 @@
 use super::function::Block;
 use super::jumps::{JumpList, LIST_END};
 use super::lexer::{Token, Word};
-use super::operands::{Expr, Place};
+use super::operands::{Expr, ExprKind};
 use super::{Compiler, DEPTH_MAX};
 use crate::code::{Op, Operand};
 use crate::value::{Result, Str};
@@ -76,8 +76,8 @@ impl Compiler<'_> {
     /// Parses a condition, and returns the jumps that are taken if it is false.
     fn condition(&mut self) -> Result<JumpList> {
         let mut condition = self.expression()?;
-        if condition.place == Place::Nil {
-            condition.place = Place::Bool(false);
+        if condition.place == ExprKind::Nil {
+            condition.place = ExprKind::Bool(false);
         }
         self.continue_if_true(&mut condition)?;
         Ok(condition.if_false)
@@ -187,7 +187,7 @@ impl Compiler<'_> {
         if self.accept(COMMA)? {
             self.expression_into_next()?;
         } else {
-            self.put_into_next(&mut Place::Number(1.0).into())?;
+            self.put_into_next(&mut ExprKind::Number(1.0).into())?;
         }
         self.activate(3);
         self.expect(DO)?;
@@ -247,7 +247,7 @@ impl Compiler<'_> {
             self.set_value_count(&last, Some((wanted + 1).saturating_sub(count) as u8))?;
             return self.reserve_registers(missing).map(drop);
         }
-        if last.place != Place::Nowhere {
+        if last.place != ExprKind::Nowhere {
             self.put_into_next(&mut last)?;
         }
         let first = self.reserve_registers(missing)?;
@@ -280,7 +280,7 @@ impl Compiler<'_> {
         }
         let count = 1 + self.declare_further_names()?;
         let (last, values) =
-            if self.accept(ASSIGN)? { self.expression_list()? } else { (Place::Nowhere.into(), 0) };
+            if self.accept(ASSIGN)? { self.expression_list()? } else { (ExprKind::Nowhere.into(), 0) };
         self.adjust_values(last, values, count)?;
         self.activate(count);
         Ok(())
@@ -290,7 +290,7 @@ impl Compiler<'_> {
         let register = self.reserve_registers(1)?;
         self.activate(1);
         let mut function = self.function_body(false, self.lexer.line)?;
-        self.store(Place::Local(register), &mut function)?;
+        self.store(ExprKind::Local(register), &mut function)?;
         self.restart_last_local();
         Ok(())
     }
@@ -303,7 +303,7 @@ impl Compiler<'_> {
         let (mut last, count) = self.expression_list()?;
         let (first, encoded_count) = if last.is_multiple() {
             self.set_value_count(&last, None)?;
-            if let (Place::Call(pc), 1) = (last.place, count) {
+            if let (ExprKind::Call(pc), 1) = (last.place, count) {
                 self.instruction(pc).op = Op::TailCall;
             }
             (self.function.active, 0)
@@ -318,14 +318,14 @@ impl Compiler<'_> {
 
     fn expression_statement(&mut self) -> Result<()> {
         let expr = self.suffixed_expression()?;
-        if let Place::Call(_) = expr.place {
+        if let ExprKind::Call(_) = expr.place {
             self.set_value_count(&expr, Some(0))
         } else {
             self.assignment(expr.place)
         }
     }
 
-    fn assignment(&mut self, first: Place) -> Result<()> {
+    fn assignment(&mut self, first: ExprKind) -> Result<()> {
         let mut targets = self.assignment_targets(first)?;
         self.expect(ASSIGN)?;
         let (mut last, count) = self.expression_list()?;
@@ -340,18 +340,18 @@ impl Compiler<'_> {
             self.function.free_register -= count.saturating_sub(targets.len()) as u8;
         }
         for &target in targets.iter().rev() {
-            self.store(target, &mut Place::Register(self.function.free_register - 1).into())?;
+            self.store(target, &mut ExprKind::Register(self.function.free_register - 1).into())?;
         }
         Ok(())
     }
 
-    fn assignment_targets(&mut self, first: Place) -> Result<Vec<Place>> {
+    fn assignment_targets(&mut self, first: ExprKind) -> Result<Vec<ExprKind>> {
         let mut targets = Vec::new();
         let mut target = first;
         loop {
             if !matches!(
                 target,
-                Place::Local(_) | Place::Upvalue(_) | Place::Global(_) | Place::Indexed { .. }
+                ExprKind::Local(_) | ExprKind::Upvalue(_) | ExprKind::Global(_) | ExprKind::Indexed { .. }
             ) {
                 return self.fail("syntax error");
             }
@@ -360,7 +360,7 @@ impl Compiler<'_> {
                 return Ok(targets);
             }
             target = self.suffixed_expression()?.place;
-            if let Place::Local(register) = target {
+            if let ExprKind::Local(register) = target {
                 self.preserve(register, &mut targets)?;
             }
             let limit = DEPTH_MAX - self.depth;
@@ -375,11 +375,11 @@ impl Compiler<'_> {
     }
 
     /// Redirects earlier targets to a copy of `variable`, which the same statement overwrites, as in `t[i], i = 1, 2`.
-    fn preserve(&mut self, variable: u8, targets: &mut [Place]) -> Result<()> {
+    fn preserve(&mut self, variable: u8, targets: &mut [ExprKind]) -> Result<()> {
         let copy = self.function.free_register;
         let mut is_used = false;
         for target in targets {
-            let Place::Indexed { table, key } = target else { continue };
+            let ExprKind::Indexed { table, key } = target else { continue };
             if *table == variable {
                 (*table, is_used) = (copy, true);
             }

@@ -54,7 +54,7 @@ mod shortcuts {
 
 fn unary(lua: &mut Lua, f: impl Fn(u32) -> u32) -> Result<usize> {
     let bits = f(low_bits(lua, 1)?);
-    lua.give(signed(bits))
+    lua.return_value(signed(bits))
 }
 
 fn fold(lua: &mut Lua, f: impl Fn(u32, u32) -> u32) -> Result<usize> {
@@ -63,12 +63,12 @@ fn fold(lua: &mut Lua, f: impl Fn(u32, u32) -> u32) -> Result<usize> {
     for n in (2..lua.arg_count() + 1).rev() {
         bits = f(bits, low_bits(lua, n)?);
     }
-    lua.give(signed(bits))
+    lua.return_value(signed(bits))
 }
 
 fn shift(lua: &mut Lua, f: impl Fn(u32, u32) -> u32) -> Result<usize> {
     let bits = f(low_bits(lua, 1)?, low_bits(lua, 2)? & 31);
-    lua.give(signed(bits))
+    lua.return_value(signed(bits))
 }
 
 /// Returns the low 32 bits of an argument.
@@ -94,5 +94,5 @@ fn tohex(lua: &mut Lua) -> Result<usize> {
     let digits = if lua.arg_count() < 2 { 8 } else { low_bits(lua, 2)? as i32 };
     let all = if digits < 0 { format!("{bits:08X}") } else { format!("{bits:08x}") };
     let shown = digits.unsigned_abs().min(8) as usize;
-    lua.give_bytes(&all.as_bytes()[8 - shown..])
+    lua.return_bytes(&all.as_bytes()[8 - shown..])
 }

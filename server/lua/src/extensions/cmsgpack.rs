@@ -1,7 +1,7 @@
 //! `cmsgpack`: MessagePack, compatible with lua-cmsgpack 0.4. That includes which tables are arrays, which numbers are
 //! integers, the nesting limit, and how multi-object streams are returned.
 
-use super::{DEPTH_MAX, Indices, list_for, set_text};
+use super::{DEPTH_MAX, IntegerKeys, list_for, set_text};
 use crate::{Buffer, Lua, Result, Table, Value, View};
 
 /// Tables that are nested deeper are packed as nil.
@@ -38,7 +38,7 @@ fn pack(lua: &mut Lua) -> Result<usize> {
     for &value in lua.args() {
         encode(lua, &mut out, value, 0)?;
     }
-    lua.give_buffer(out)
+    lua.return_buffer(out)
 }
 
 fn encode(lua: &Lua, out: &mut Buffer, value: Value, depth: usize) -> Result<()> {
@@ -54,7 +54,7 @@ fn encode(lua: &Lua, out: &mut Buffer, value: Value, depth: usize) -> Result<()>
 
 /// Encodes a table as an array if its keys are the numbers from 1 to the number of keys, or if it is empty.
 fn encode_table(lua: &Lua, out: &mut Buffer, table: Table, depth: usize) -> Result<()> {
-    if let Some(Indices { count, .. }) = Indices::of(lua, table)?.filter(|keys| keys.max == keys.count as f64)
+    if let Some(IntegerKeys { count, .. }) = IntegerKeys::of(lua, table)?.filter(|keys| keys.max == keys.count as f64)
     {
         encode_head(out, count, 0x90, 0xdc)?;
         return (1..count + 1).try_for_each(|index| encode(lua, out, lua.raw_get_index(table, index), depth));

@@ -50,7 +50,7 @@ fn next() -> i64 {
 pub(super) fn random(lua: &mut Lua) -> Result<usize> {
     let fraction = (next() % RANDOM_END) as f64 / RANDOM_END as f64;
     let (lower, upper) = match lua.arg_count() {
-        0 => return lua.give(fraction),
+        0 => return lua.return_value(fraction),
         1 => (1, lua.check_int(1)?),
         2 => (lua.check_int(1)?, lua.check_int(2)?),
         _ => return Err(lua.error("wrong number of arguments")),
@@ -59,7 +59,7 @@ pub(super) fn random(lua: &mut Lua) -> Result<usize> {
         return Err(lua.arg_error(lua.arg_count(), "interval is empty"));
     }
     let span = upper.wrapping_sub(lower).wrapping_add(1);
-    lua.give((fraction * f64::from(span)).floor() + f64::from(lower))
+    lua.return_value((fraction * f64::from(span)).floor() + f64::from(lower))
 }
 
 /// math.randomseed

@@ -1,7 +1,7 @@
 //! `struct`: packs values into strings like C structs. Formats, sizes and errors match Roberto Ierusalimschy's library
 //! (0.2).
 
-use crate::meter::{BYTES_PER_STEP, PIECE};
+use crate::meter::{BYTES_PER_STEP, CHUNK_LEN};
 use crate::number::to_integer;
 use crate::{Buffer, Lua, Result, Table, Text, Value};
 
@@ -142,7 +142,7 @@ fn pack(lua: &mut Lua) -> Result<usize> {
             _ => format.control(lua, option)?,
         }
     }
-    lua.give_buffer(out)
+    lua.return_buffer(out)
 }
 
 /// Converts a number like a cast in C on x86-64. A number that does not fit becomes 0.
@@ -197,9 +197,9 @@ fn take<'a>(lua: &mut Lua, data: &'a [u8], position: usize, len: usize) -> Resul
 
 /// Returns the length of the text before the first NUL.
 fn terminated_len(lua: &mut Lua, text: &[u8]) -> Result<usize> {
-    for (n, piece) in text.chunks(PIECE).enumerate() {
+    for (n, piece) in text.chunks(CHUNK_LEN).enumerate() {
         if let Some(len) = memchr::memchr(0, piece) {
-            return Ok(n * PIECE + len);
+            return Ok(n * CHUNK_LEN + len);
         }
         lua.charge(piece.len() / BYTES_PER_STEP)?;
     }
@@ -263,5 +263,5 @@ fn size(lua: &mut Lua) -> Result<usize> {
         }
         total = total.saturating_add(size);
     }
-    lua.give(total)
+    lua.return_value(total)
 }

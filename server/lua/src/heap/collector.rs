@@ -6,9 +6,9 @@
 use super::objects::{FunctionData, Upvalue};
 use super::stack::Stack;
 use super::table::TableData;
-use super::{Event, Heap};
+use super::{MetaField, Heap};
 use crate::code::Prototype;
-use crate::meter::PIECE;
+use crate::meter::CHUNK_LEN;
 use crate::value::{Result, Str, Table, Value, View};
 use std::mem::take;
 
@@ -71,7 +71,7 @@ impl Heap {
     }
 
     fn clear_weak(&self, table: &mut TableData, weakness: Weakness) -> Result<()> {
-        for piece in table.array.chunks_mut(PIECE).filter(|_| weakness.values) {
+        for piece in table.array.chunks_mut(CHUNK_LEN).filter(|_| weakness.values) {
             self.meter.charge(piece.len())?;
             piece.iter_mut().filter(|value| self.is_garbage(**value)).for_each(|value| *value = Value::NIL);
         }
@@ -116,7 +116,7 @@ impl Marker<'_> {
     }
 
     fn mark_all(&mut self, values: &[Value]) -> Result<()> {
-        for piece in values.chunks(PIECE) {
+        for piece in values.chunks(CHUNK_LEN) {
             self.heap.meter.charge(piece.len())?;
             piece.iter().for_each(|&value| self.mark(value));
         }
@@ -167,7 +167,7 @@ impl Marker<'_> {
     fn weakness(&self, table: Table) -> Weakness {
         /// Limits how much of `__mode` is scanned for each table. A real mode has only a few letters.
         const MODE_MAX_BYTES: usize = 64;
-        let Some(mode) = self.heap.metamethod(table.into(), Event::Mode).as_str() else {
+        let Some(mode) = self.heap.metamethod(table.into(), MetaField::Mode).as_str() else {
             return Weakness::default();
         };
         let letters = self.heap.strings.text(mode).iter().take(MODE_MAX_BYTES).take_while(|&&byte| byte != 0);

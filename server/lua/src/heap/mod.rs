@@ -23,7 +23,7 @@ use table::TableData;
 
 /// A metatable field, such as `__index`.
 #[derive(Clone, Copy)]
-pub(crate) enum Event {
+pub(crate) enum MetaField {
     Index,
     NewIndex,
     Call,
@@ -67,8 +67,8 @@ const EVENT_NAMES: [&str; 18] = [
 
 /// Objects that the interpreter itself needs, and that are never freed.
 #[derive(Default)]
-pub(crate) struct Fixed {
-    /// The name of each [`Event`], and its Lua hash.
+pub(crate) struct PermanentObjects {
+    /// The name of each [`MetaField`], and its Lua hash.
     events: [(Value, u32); EVENT_NAMES.len()],
     pub type_names: [Value; TYPE_NAMES.len()],
     pub string_metatable: Table,
@@ -86,7 +86,7 @@ pub(crate) struct Heap {
     pub upvalues: Arena<Upvalue>,
     pub threads: Arena<Coroutine>,
     pub roots: Rc<RefCell<Roots>>,
-    pub fixed: Fixed,
+    pub fixed: PermanentObjects,
     /// The number of collections that have begun.
     collections: u64,
     meter: Rc<Meter>,
@@ -102,7 +102,7 @@ impl Heap {
             upvalues: Arena::new(),
             threads: Arena::new(),
             roots: Rc::default(),
-            fixed: Fixed::default(),
+            fixed: PermanentObjects::default(),
             collections: 0,
             meter: meter.clone(),
         };
@@ -154,7 +154,7 @@ impl Heap {
 
     /// Returns a field of a value's metatable, or nil.
     #[inline]
-    pub(crate) fn metamethod(&self, value: Value, event: Event) -> Value {
+    pub(crate) fn metamethod(&self, value: Value, event: MetaField) -> Value {
         let Some(metatable) = self.metatable(value) else { return Value::NIL };
         self.fixed.handler(&self.tables[metatable.0], event, &self.strings)
     }
@@ -182,7 +182,7 @@ impl Heap {
     }
 }
 
-impl Fixed {
+impl PermanentObjects {
     #[inline]
     pub(crate) fn metatable(&self, value: Value, tables: &Arena<TableData>) -> Option<Table> {
         match value.as_table() {
@@ -192,7 +192,7 @@ impl Fixed {
     }
 
     #[inline]
-    pub(crate) fn handler(&self, metatable: &TableData, event: Event, strings: &Strings) -> Value {
+    pub(crate) fn handler(&self, metatable: &TableData, event: MetaField, strings: &Strings) -> Value {
         let (name, hash) = self.events[event as usize];
         metatable.get_field(name, hash, strings)
     }

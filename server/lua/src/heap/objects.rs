@@ -1,6 +1,6 @@
 //! Functions, upvalues and coroutines.
 
-use super::Fixed;
+use super::PermanentObjects;
 use super::stack::Stack;
 use super::strings::Strings;
 use crate::Lua;
@@ -14,7 +14,7 @@ pub(crate) type Native = Rc<dyn Fn(&mut Lua) -> Result<usize>>;
 
 /// A fast path that computes a native function's single result for common arguments. It needs no call frame, so the
 /// interpreter's inner loop can run it. Returns `None` to fall back to a regular call.
-pub(crate) type Shortcut = fn(&[Cell<Value>], &Strings, &Fixed) -> Option<Value>;
+pub(crate) type FastPath = fn(&[Cell<Value>], &Strings, &PermanentObjects) -> Option<Value>;
 
 pub(crate) struct Closure {
     pub prototype: Rc<Prototype>,
@@ -31,7 +31,7 @@ pub(crate) enum FunctionData {
     Native {
         body: Native,
         state: Box<[Value]>,
-        shortcut: Option<Shortcut>,
+        shortcut: Option<FastPath>,
     },
 }
 

@@ -5,7 +5,7 @@
 
 use super::arena::Arena;
 use super::string_hash::StringHash;
-use crate::meter::{BYTES_PER_STEP, Buffer, Meter, PIECE};
+use crate::meter::{BYTES_PER_STEP, Buffer, Meter, CHUNK_LEN};
 use crate::value::{Result, Str, Value};
 use foldhash::SharedSeed;
 use foldhash::fast::FoldHasher;
@@ -127,7 +127,7 @@ impl Strings {
 
     /// Returns the string with these bytes, and creates it if necessary.
     pub(crate) fn intern(&mut self, bytes: &[u8]) -> Result<Str> {
-        if bytes.len() > PIECE {
+        if bytes.len() > CHUNK_LEN {
             let mut buffer = Buffer::new(&self.meter);
             buffer.extend(bytes)?;
             return self.intern_buffer(buffer);
@@ -143,12 +143,12 @@ impl Strings {
     }
 
     pub(crate) fn intern_buffer(&mut self, mut buffer: Buffer) -> Result<Str> {
-        if buffer.len() <= PIECE {
+        if buffer.len() <= CHUNK_LEN {
             return self.intern(&buffer);
         }
         let mut hash = self.seed;
-        for piece in buffer.chunks(PIECE) {
-            self.meter.charge(PIECE / BYTES_PER_STEP)?;
+        for piece in buffer.chunks(CHUNK_LEN) {
+            self.meter.charge(CHUNK_LEN / BYTES_PER_STEP)?;
             hash = self.hash_piece(hash, piece);
         }
         for string in self.candidates(hash as u32) {
@@ -166,7 +166,7 @@ impl Strings {
         self.insert(hash as u32, || Text(Storage::Built(Rc::new(buffer))))
     }
 
-    /// Looks up an interned string. Requires: `bytes` is at most `PIECE` bytes long.
+    /// Looks up an interned string. Requires: `bytes` is at most `CHUNK_LEN` bytes long.
     pub(crate) fn find(&self, bytes: &[u8]) -> Option<Str> {
         self.candidates(self.hash_piece(self.seed, bytes) as u32)
             .find(|&string| **self.text(string) == *bytes)
@@ -212,7 +212,7 @@ impl Strings {
     #[cold]
     fn resize_index(&mut self, len: usize) -> Result<()> {
         let mut index = self.meter.vector(&[], len, Bucket::EMPTY)?;
-        for piece in self.index.chunks(PIECE) {
+        for piece in self.index.chunks(CHUNK_LEN) {
             self.meter.charge(piece.len()).inspect_err(|_| self.meter.release(size_of_val(&*index)))?;
             piece.iter().filter(|bucket| !bucket.is_empty()).for_each(|&bucket| place(&mut index, bucket));
         }
@@ -267,7 +267,7 @@ impl Strings {
         })?;
         // Keep the capacity that was needed before this collection, unless it is huge. It will probably be needed
         // again.
-        let expected = before.min(self.count + PIECE);
+        let expected = before.min(self.count + CHUNK_LEN);
         let len = (expected * 4).next_power_of_two().max(INDEX_MIN_LEN);
         if len * 2 < self.index.len() && self.meter.reserve(len * size_of::<Bucket>()).is_ok() {
             self.meter.release(len * size_of::<Bucket>());
@@ -309,7 +309,7 @@ fn remove(index: &mut [Bucket], bucket: Bucket) {
 
 /// Compares two texts by their bytes.
 pub(crate) fn compare(meter: &Meter, left: &[u8], right: &[u8]) -> Result<Ordering> {
-    for (left, right) in left.chunks(PIECE).zip(right.chunks(PIECE)) {
+    for (left, right) in left.chunks(CHUNK_LEN).zip(right.chunks(CHUNK_LEN)) {
         meter.charge(1 + left.len() / BYTES_PER_STEP)?;
         let order = left.cmp(right);
         if order.is_ne() {

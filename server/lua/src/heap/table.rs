@@ -8,7 +8,7 @@
 //! seeded hashes.
 
 use super::strings::Strings;
-use crate::meter::{Meter, PIECE};
+use crate::meter::{Meter, CHUNK_LEN};
 use crate::value::{Error, Result, Table, Value};
 
 /// The array part and the hash part each have at most `2^SIZE_MAX_BITS` entries.
@@ -33,7 +33,7 @@ impl Node {
 }
 
 /// Why a key was not inserted.
-enum Obstacle {
+enum InsertError {
     Full,
     LongChain,
 }
@@ -121,9 +121,9 @@ impl Nodes {
     }
 
     /// Requires: the key is absent.
-    fn insert(&mut self, key: Value, value: Value, strings: &Strings) -> std::result::Result<(), Obstacle> {
+    fn insert(&mut self, key: Value, value: Value, strings: &Strings) -> std::result::Result<(), InsertError> {
         if self.slots.is_empty() {
-            return Err(Obstacle::Full);
+            return Err(InsertError::Full);
         }
         let main = self.main_position(key, strings);
         let occupant = self.slots[main];
@@ -132,9 +132,9 @@ impl Nodes {
             return Ok(());
         }
         if occupant.next != END && !self.is_seeded && self.chain(main).nth(CHAIN_MAX).is_some() {
-            return Err(Obstacle::LongChain);
+            return Err(InsertError::LongChain);
         }
-        let free = self.take_free().ok_or(Obstacle::Full)?;
+        let free = self.take_free().ok_or(InsertError::Full)?;
         let occupants_main = self.main_position(occupant.key, strings);
         if occupants_main == main {
             self.slots[free] = Node { key, value, next: occupant.next };
@@ -260,11 +260,11 @@ impl TableData {
         loop {
             match self.nodes.insert(key, value, strings) {
                 Ok(()) => return Ok(()),
-                Err(Obstacle::Full) => {
+                Err(InsertError::Full) => {
                     let (array_len, nodes_len) = self.best_sizes(key, meter)?;
                     self.resize(array_len, nodes_len, self.nodes.is_seeded, strings, meter)?;
                 }
-                Err(Obstacle::LongChain) => {
+                Err(InsertError::LongChain) => {
                     self.resize(self.array.len(), self.nodes.slots.len(), true, strings, meter)?;
                 }
             }
@@ -285,7 +285,7 @@ impl TableData {
         let mut position = 0;
         while position < self.array.len() {
             let bits = bits_for(position);
-            let end = self.array.len().min(1 << bits).min(position + PIECE);
+            let end = self.array.len().min(1 << bits).min(position + CHUNK_LEN);
             meter.charge((end - position) / 2)?;
             let used = self.array[position..end].iter().filter(|value| !value.is_nil()).count();
             if let Some(count) = counts.get_mut(bits) {
@@ -300,7 +300,7 @@ impl TableData {
             }
         };
         count_key(new_key);
-        for piece in self.nodes.slots.chunks(PIECE) {
+        for piece in self.nodes.slots.chunks(CHUNK_LEN) {
             meter.charge(piece.len())?;
             piece.iter().filter(|node| !node.value.is_nil()).for_each(|node| count_key(node.key));
         }
@@ -398,8 +398,8 @@ impl TableData {
             if absent > i32::MAX as usize - 2 {
                 // Only a contrived table gets here. Lua falls back to a linear scan from 1. Do the same, but bound its
                 // length.
-                let counted = (1..=PIECE).find(|&index| is_nil(index));
-                return counted.map_or_else(|| bisect(PIECE, 1 << 53, is_nil), |absent| absent - 1);
+                let counted = (1..=CHUNK_LEN).find(|&index| is_nil(index));
+                return counted.map_or_else(|| bisect(CHUNK_LEN, 1 << 53, is_nil), |absent| absent - 1);
             }
         }
         bisect(present, absent, is_nil)

@@ -3,17 +3,17 @@
 use super::{Functions, integer};
 use crate::Lua;
 use crate::compiler::until_nul;
-use crate::heap::Event;
+use crate::heap::MetaField;
 use crate::number::{skip_spaces, split_sign};
 use crate::value::{Error, Function, Result, Value, View};
-use crate::vm::calls::{FRAMES_MAX, Mark, NATIVE_DEPTH_MAX};
+use crate::vm::calls::{FRAMES_MAX, StackMark, NATIVE_DEPTH_MAX};
 use crate::vm::inspect::Level;
 
 const FUNCTIONS: Functions = &[
     ("assert", assert),
     ("collectgarbage", collectgarbage),
     ("error", error),
-    ("gcinfo", |lua| lua.give(lua.heap.occupied_bytes() >> 10)),
+    ("gcinfo", |lua| lua.return_value(lua.heap.occupied_bytes() >> 10)),
     ("getfenv", getfenv),
     ("getmetatable", getmetatable),
     ("load", load),
@@ -66,20 +66,20 @@ fn error(lua: &mut Lua) -> Result<usize> {
 /// Calls the first argument with the others. After a failure, the error is the last result.
 pub(crate) fn pcall(lua: &mut Lua) -> Result<usize> {
     lua.check_any(1)?;
-    let mark = Mark { top: lua.stack.frame().base as usize, ..lua.mark() };
+    let mark = StackMark { top: lua.stack.frame().base as usize, ..lua.mark() };
     let outcome = lua.call_at(mark.top, None);
-    give_outcome(lua, mark, outcome)
+    return_outcome(lua, mark, outcome)
 }
 
 fn xpcall(lua: &mut Lua) -> Result<usize> {
     let function = lua.arg(1);
     let handler = lua.check_any(2)?;
-    // `give_outcome` overwrites this value.
+    // `return_outcome` overwrites this value.
     lua.push(Value::NIL)?;
     let mark = lua.mark();
     lua.push(function)?;
     let outcome = lua.call_at(mark.top, None).map_err(|error| handle(lua, handler, error));
-    give_outcome(lua, mark, outcome)
+    return_outcome(lua, mark, outcome)
 }
 
 /// Calls an `xpcall` handler before the failed call is unwound. If the handler fails, it is called again with its own
@@ -102,7 +102,7 @@ fn handle(lua: &mut Lua, handler: Value, mut error: Error) -> Error {
 }
 
 /// Produces `pcall`'s results: `true` and the values starting at `mark`, or `false` and the error.
-fn give_outcome(lua: &mut Lua, mark: Mark, outcome: Result<()>) -> Result<usize> {
+fn return_outcome(lua: &mut Lua, mark: StackMark, outcome: Result<()>) -> Result<usize> {
     if let Err(error) = outcome {
         let value = catch(lua, mark, error)?;
         lua.push(value)?;
@@ -112,7 +112,7 @@ fn give_outcome(lua: &mut Lua, mark: Mark, outcome: Result<()>) -> Result<usize>
 }
 
 /// Unwinds a failed call, and returns its error value. An interruption cannot be caught.
-pub(crate) fn catch(lua: &mut Lua, mark: Mark, error: Error) -> Result<Value> {
+pub(crate) fn catch(lua: &mut Lua, mark: StackMark, error: Error) -> Result<Value> {
     if error == Error::Interrupted {
         return Err(error);
     }
@@ -132,25 +132,25 @@ fn collectgarbage(lua: &mut Lua) -> Result<usize> {
     }
     let size = lua.opt_int(2, 0)?;
     match option {
-        b"collect" => lua.collect().and_then(|()| lua.give(0.0)),
-        b"count" => lua.give(lua.heap.occupied_bytes() as f64 / 1024.0),
+        b"collect" => lua.collect().and_then(|()| lua.return_value(0.0)),
+        b"count" => lua.return_value(lua.heap.occupied_bytes() as f64 / 1024.0),
         b"step" => {
             lua.meter.restart_collector();
             lua.meter.hasten_collection((size.max(0) as usize + 1) * STEP_BYTES);
             let is_due = lua.meter.is_collection_due();
             lua.collect_if_due()?;
-            lua.give(is_due)
+            lua.return_value(is_due)
         }
         b"stop" => {
             lua.meter.stop_collector();
-            lua.give(0.0)
+            lua.return_value(0.0)
         }
         b"restart" => {
             lua.meter.restart_collector();
-            lua.give(0.0)
+            lua.return_value(0.0)
         }
         // The collector has no tuning parameters, so report Lua's default value.
-        _ => lua.give(200.0),
+        _ => lua.return_value(200.0),
     }
 }
 
@@ -175,7 +175,7 @@ fn function_or_level(lua: &mut Lua, default_level: Option<i32>) -> Result<Functi
 
 fn getfenv(lua: &mut Lua) -> Result<usize> {
     let function = function_or_level(lua, Some(1))?;
-    lua.give(lua.environment(function).unwrap_or(lua.globals()))
+    lua.return_value(lua.environment(function).unwrap_or(lua.globals()))
 }
 
 fn setfenv(lua: &mut Lua) -> Result<usize> {
@@ -188,13 +188,13 @@ fn setfenv(lua: &mut Lua) -> Result<usize> {
         return Err(lua.error("'setfenv' cannot change environment of given object"));
     }
     lua.set_environment(function, environment);
-    lua.give(function)
+    lua.return_value(function)
 }
 
 fn getmetatable(lua: &mut Lua) -> Result<usize> {
     let value = lua.check_any(1)?;
-    let substitute = lua.heap.metamethod(value, Event::Metatable);
-    lua.give(if substitute.is_nil() {
+    let substitute = lua.heap.metamethod(value, MetaField::Metatable);
+    lua.return_value(if substitute.is_nil() {
         lua.metatable(value).map_or(Value::NIL, Value::from)
     } else {
         substitute
@@ -206,11 +206,11 @@ fn setmetatable(lua: &mut Lua) -> Result<usize> {
     let metatable = lua.arg(2);
     if lua.arg_count() < 2 || (!metatable.is_nil() && metatable.as_table().is_none()) {
         return Err(lua.arg_error(2, "nil or table expected"));
-    } else if !lua.heap.metamethod(table.into(), Event::Metatable).is_nil() {
+    } else if !lua.heap.metamethod(table.into(), MetaField::Metatable).is_nil() {
         return Err(lua.error("cannot change a protected metatable"));
     }
     lua.set_metatable(table, metatable.as_table())?;
-    lua.give(table)
+    lua.return_value(table)
 }
 
 fn loadstring(lua: &mut Lua) -> Result<usize> {
@@ -218,7 +218,7 @@ fn loadstring(lua: &mut Lua) -> Result<usize> {
     let name = lua.opt_str(2)?.map(|name| lua.text(name));
     let mark = lua.mark();
     let loaded = lua.load(&source, name.as_deref().unwrap_or(&source));
-    give_loaded(lua, mark, loaded)
+    return_loaded(lua, mark, loaded)
 }
 
 fn load(lua: &mut Lua) -> Result<usize> {
@@ -226,7 +226,7 @@ fn load(lua: &mut Lua) -> Result<usize> {
     let reader = lua.check_function(1)?;
     let mark = lua.mark();
     let loaded = read_and_load(lua, reader, name.as_deref().unwrap_or(b"=(load)"));
-    give_loaded(lua, mark, loaded)
+    return_loaded(lua, mark, loaded)
 }
 
 fn read_and_load(lua: &mut Lua, reader: Function, name: &[u8]) -> Result<Function> {
@@ -242,25 +242,25 @@ fn read_and_load(lua: &mut Lua, reader: Function, name: &[u8]) -> Result<Functio
     }
 }
 
-fn give_loaded(lua: &mut Lua, mark: Mark, loaded: Result<Function>) -> Result<usize> {
+fn return_loaded(lua: &mut Lua, mark: StackMark, loaded: Result<Function>) -> Result<usize> {
     match loaded {
-        Ok(function) => lua.give(function),
+        Ok(function) => lua.return_value(function),
         Err(error) => {
             let message = catch(lua, mark, error)?;
-            lua.give_all(&[Value::NIL, message])
+            lua.return_values(&[Value::NIL, message])
         }
     }
 }
 
 fn rawequal(lua: &mut Lua) -> Result<usize> {
     let is_equal = lua.check_any(1)? == lua.check_any(2)?;
-    lua.give(is_equal)
+    lua.return_value(is_equal)
 }
 
 fn rawget(lua: &mut Lua) -> Result<usize> {
     let table = lua.check_table(1)?;
     let key = lua.check_any(2)?;
-    lua.give(lua.raw_get(table, key))
+    lua.return_value(lua.raw_get(table, key))
 }
 
 fn rawset(lua: &mut Lua) -> Result<usize> {
@@ -268,13 +268,13 @@ fn rawset(lua: &mut Lua) -> Result<usize> {
     let key = lua.check_any(2)?;
     let value = lua.check_any(3)?;
     lua.raw_set(table, key, value)?;
-    lua.give(table)
+    lua.return_value(table)
 }
 
 fn select(lua: &mut Lua) -> Result<usize> {
     let count = lua.arg_count() as i64;
     if lua.arg(1).as_str().is_some_and(|text| lua.bytes(text).starts_with(b"#")) {
-        return lua.give(integer(count - 1));
+        return lua.return_value(integer(count - 1));
     }
     let index = i64::from(lua.check_int(1)?);
     let index = if index < 0 { count + index } else { index.min(count) };
@@ -295,7 +295,7 @@ fn tonumber(lua: &mut Lua) -> Result<usize> {
         lua.charge(text.len())?;
         parse_unsigned(text, base as u32).map(|number| number as f64)
     };
-    lua.give(number.map_or(Value::NIL, Value::from))
+    lua.return_value(number.map_or(Value::NIL, Value::from))
 }
 
 /// Converts a whole text like `strtoul`.
@@ -314,24 +314,24 @@ fn parse_unsigned(text: &[u8], base: u32) -> Option<u64> {
 
 fn tostring(lua: &mut Lua) -> Result<usize> {
     let value = lua.check_any(1)?;
-    let handler = lua.heap.metamethod(value, Event::ToString);
+    let handler = lua.heap.metamethod(value, MetaField::ToString);
     if !handler.is_nil() {
         let text = lua.call(handler, &[value])?;
-        return lua.give(text);
+        return lua.return_value(text);
     } else if let Some(text) = lua.to_str(value)? {
-        return lua.give(text);
+        return lua.return_value(text);
     }
     match value.view() {
-        View::Nil => lua.give_bytes(b"nil"),
-        View::Bool(is_true) => lua.give_bytes(if is_true { b"true" } else { b"false" }),
-        View::Null => lua.give_bytes(b"userdata: (nil)"),
-        _ => lua.give_bytes(format!("{}: {:#x}", value.type_name(), value.address()).as_bytes()),
+        View::Nil => lua.return_bytes(b"nil"),
+        View::Bool(is_true) => lua.return_bytes(if is_true { b"true" } else { b"false" }),
+        View::Null => lua.return_bytes(b"userdata: (nil)"),
+        _ => lua.return_bytes(format!("{}: {:#x}", value.type_name(), value.address()).as_bytes()),
     }
 }
 
 fn type_of(lua: &mut Lua) -> Result<usize> {
     let value = lua.check_any(1)?;
-    lua.give(lua.heap.fixed.type_names[value.type_index()])
+    lua.return_value(lua.heap.fixed.type_names[value.type_index()])
 }
 
 fn unpack(lua: &mut Lua) -> Result<usize> {
@@ -347,14 +347,14 @@ fn unpack(lua: &mut Lua) -> Result<usize> {
 
 fn begin_traversal(lua: &mut Lua, iterator: Value, start: Value) -> Result<usize> {
     let table = lua.check_table(1)?;
-    lua.give_all(&[iterator, table.into(), start])
+    lua.return_values(&[iterator, table.into(), start])
 }
 
 fn next(lua: &mut Lua) -> Result<usize> {
     let table = lua.check_table(1)?;
     match super::table::entry_after(lua, table, lua.arg(2))? {
-        Some((key, value)) => lua.give_all(&[key, value]),
-        None => lua.give(Value::NIL),
+        Some((key, value)) => lua.return_values(&[key, value]),
+        None => lua.return_value(Value::NIL),
     }
 }
 
@@ -363,5 +363,5 @@ fn next_item(lua: &mut Lua) -> Result<usize> {
     let index = i64::from(lua.check_int(2)?.wrapping_add(1));
     let table = lua.check_table(1)?;
     let value = super::table::item(lua, table, index);
-    if value.is_nil() { Ok(0) } else { lua.give_all(&[integer(index), value]) }
+    if value.is_nil() { Ok(0) } else { lua.return_values(&[integer(index), value]) }
 }

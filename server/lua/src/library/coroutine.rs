@@ -6,10 +6,10 @@ use crate::Lua;
 use crate::value::{Error, Result, Thread, Value};
 
 pub(super) const FUNCTIONS: Functions = &[
-    ("create", |lua| new_thread(lua).and_then(|thread| lua.give(thread))),
+    ("create", |lua| new_thread(lua).and_then(|thread| lua.return_value(thread))),
     ("resume", resume),
-    ("running", |lua| lua.give(lua.stack.resumer.map_or(Value::NIL, |_| lua.stack.thread.into()))),
-    ("status", |lua| check_thread(lua).and_then(|thread| lua.give_bytes(lua.status_name(thread).as_bytes()))),
+    ("running", |lua| lua.return_value(lua.stack.resumer.map_or(Value::NIL, |_| lua.stack.thread.into()))),
+    ("status", |lua| check_thread(lua).and_then(|thread| lua.return_bytes(lua.status_name(thread).as_bytes()))),
     ("wrap", wrap),
     ("yield", |lua| Err(lua.yield_error())),
 ];
@@ -36,7 +36,7 @@ fn resume(lua: &mut Lua) -> Result<usize> {
         }
         Err(error) => {
             let value = catch(lua, mark, error)?;
-            lua.give_all(&[Value::FALSE, value])
+            lua.return_values(&[Value::FALSE, value])
         }
     }
 }
@@ -44,7 +44,7 @@ fn resume(lua: &mut Lua) -> Result<usize> {
 fn wrap(lua: &mut Lua) -> Result<usize> {
     let thread = new_thread(lua)?;
     let function = lua.function_with_state(resume_wrapped, &[thread.into()])?;
-    lua.give(function)
+    lua.return_value(function)
 }
 
 fn resume_wrapped(lua: &mut Lua) -> Result<usize> {

@@ -1,7 +1,7 @@
 //! `string.format`, matching glibc's output.
 
 use crate::Lua;
-use crate::meter::{Buffer, PIECE};
+use crate::meter::{Buffer, CHUNK_LEN};
 use crate::number::{Notation, append_float, to_integer};
 use crate::patterns::find_byte;
 use crate::value::Result;
@@ -38,7 +38,7 @@ pub(super) fn format(lua: &mut Lua) -> Result<usize> {
         convert(lua, &mut out, &spec, letter, number)?;
     }
     out.extend(rest)?;
-    lua.give_buffer(out)
+    lua.return_buffer(out)
 }
 
 /// Formats argument `number`, and appends it to `out`.
@@ -82,7 +82,7 @@ fn to_unsigned(number: f64) -> u64 {
 fn append_quoted(out: &mut Buffer, text: &[u8]) -> Result<()> {
     let is_special = |byte: &u8| matches!(byte, b'"' | b'\\' | b'\n' | b'\r' | 0);
     out.push(b'"')?;
-    for run in text.chunks(PIECE).flat_map(|piece| piece.split_inclusive(is_special)) {
+    for run in text.chunks(CHUNK_LEN).flat_map(|piece| piece.split_inclusive(is_special)) {
         let Some((&last, plain)) = run.split_last() else { continue };
         out.extend(plain)?;
         match last {

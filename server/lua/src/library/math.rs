@@ -50,13 +50,13 @@ pub(super) fn open(lua: &mut Lua) -> Result<()> {
 #[inline]
 fn unary(lua: &mut Lua, function: impl Fn(f64) -> f64) -> Result<usize> {
     let number = lua.check_number(1)?;
-    lua.give(function(number))
+    lua.return_value(function(number))
 }
 
 fn binary(lua: &mut Lua, function: impl Fn(f64, f64) -> f64) -> Result<usize> {
     // Redis' C build evaluates the second argument first, which determines the error if both are invalid.
     let (right, left) = (lua.check_number(2)?, lua.check_number(1)?);
-    lua.give(function(left, right))
+    lua.return_value(function(left, right))
 }
 
 fn extreme(lua: &mut Lua, is_better: impl Fn(f64, f64) -> bool) -> Result<usize> {
@@ -68,13 +68,13 @@ fn extreme(lua: &mut Lua, is_better: impl Fn(f64, f64) -> bool) -> Result<usize>
             best = candidate;
         }
     }
-    lua.give(best)
+    lua.return_value(best)
 }
 
 fn modf(lua: &mut Lua) -> Result<usize> {
     let number = lua.check_number(1)?;
     let fraction = if number.is_infinite() { 0.0 } else { number.fract() };
-    lua.give_all(&[number.trunc().into(), fraction.copysign(number).into()])
+    lua.return_values(&[number.trunc().into(), fraction.copysign(number).into()])
 }
 
 fn frexp(lua: &mut Lua) -> Result<usize> {
@@ -84,20 +84,20 @@ fn frexp(lua: &mut Lua) -> Result<usize> {
         let shift = if number.is_normal() { 0 } else { 64 };
         exponent = (scale(number, shift).abs().to_bits() >> 52) as i64 - 1022 - shift;
     }
-    lua.give_all(&[scale(number, -exponent).into(), integer(exponent)])
+    lua.return_values(&[scale(number, -exponent).into(), integer(exponent)])
 }
 
 fn ldexp(lua: &mut Lua) -> Result<usize> {
     let exponent = lua.check_int(2)?;
     let number = lua.check_number(1)?;
-    lua.give(scale(number, exponent.into()))
+    lua.return_value(scale(number, exponent.into()))
 }
 
 fn random(lua: &mut Lua) -> Result<usize> {
     let fraction = lua.random.f64();
     let count = lua.arg_count();
     let (low, high) = match count {
-        0 => return lua.give(fraction),
+        0 => return lua.return_value(fraction),
         1 => (1, lua.check_int(1)?),
         2 => (lua.check_int(1)?, lua.check_int(2)?),
         _ => return Err(lua.error("wrong number of arguments")),
@@ -105,7 +105,7 @@ fn random(lua: &mut Lua) -> Result<usize> {
     if low > high {
         return Err(lua.arg_error(count, "interval is empty"));
     }
-    lua.give(floor(fraction * (f64::from(high) - f64::from(low) + 1.0)) + f64::from(low))
+    lua.return_value(floor(fraction * (f64::from(high) - f64::from(low) + 1.0)) + f64::from(low))
 }
 
 fn randomseed(lua: &mut Lua) -> Result<usize> {

@@ -2,7 +2,7 @@
 
 use crate::Lua;
 use crate::meter::Buffer;
-use crate::patterns::{Capture, Failure, Pattern, find_byte, find_text, is_plain};
+use crate::patterns::{Capture, MatchError, Pattern, find_byte, find_text, is_plain};
 use crate::value::{Error, Result, Value, View};
 use std::ops::Range;
 
@@ -12,10 +12,10 @@ pub(super) fn position(position: i64, len: usize) -> usize {
     (if position < 0 { position + len as i64 + 1 } else { position }).max(0) as usize
 }
 
-fn raise(lua: &mut Lua, failure: Failure) -> Error {
+fn raise(lua: &mut Lua, failure: MatchError) -> Error {
     match failure {
-        Failure::Pattern(problem) => lua.error(problem),
-        Failure::Halted(error) => error,
+        MatchError::Pattern(problem) => lua.error(problem),
+        MatchError::Halted(error) => error,
     }
 }
 
@@ -84,13 +84,13 @@ pub(super) fn find(lua: &mut Lua) -> Result<usize> {
     let from = start(lua, subject.len())?;
     if lua.arg(4).is_truthy() || is_plain(&lua.meter, &pattern)? {
         return match find_text(&lua.meter, &pattern, &subject[from..])? {
-            Some(at) => lua.give_all(&[(from + at + 1).into(), (from + at + pattern.len()).into()]),
-            None => lua.give(Value::NIL),
+            Some(at) => lua.return_values(&[(from + at + 1).into(), (from + at + pattern.len()).into()]),
+            None => lua.return_value(Value::NIL),
         };
     }
     let pattern = parse(lua, &pattern, true)?;
-    let Some(found) = search(lua, &subject, pattern, from)? else { return lua.give(Value::NIL) };
-    Ok(lua.give_all(&[(found.range.start + 1).into(), found.range.end.into()])?
+    let Some(found) = search(lua, &subject, pattern, from)? else { return lua.return_value(Value::NIL) };
+    Ok(lua.return_values(&[(found.range.start + 1).into(), found.range.end.into()])?
         + found.push_captures(lua, 0)?)
 }
 
@@ -101,14 +101,14 @@ pub(super) fn first_match(lua: &mut Lua) -> Result<usize> {
     let pattern = parse(lua, &pattern, true)?;
     match search(lua, &subject, pattern, from)? {
         Some(found) => found.push_captures(lua, 1),
-        None => lua.give(Value::NIL),
+        None => lua.return_value(Value::NIL),
     }
 }
 
 pub(super) fn gmatch(lua: &mut Lua) -> Result<usize> {
     let state = [lua.check_str(1)?.into(), lua.check_str(2)?.into(), 0.0.into()];
     let iterator = lua.function_with_state(next_match, &state)?;
-    lua.give(iterator)
+    lua.return_value(iterator)
 }
 
 /// The iterator of `gmatch`. Its state is the subject, the pattern, and the offset of the next search.
@@ -155,10 +155,10 @@ pub(super) fn gsub(lua: &mut Lua) -> Result<usize> {
         from = copied + usize::from(found.range.is_empty());
     }
     if count == 0 {
-        return lua.give_all(&[lua.arg(1), 0.0.into()]);
+        return lua.return_values(&[lua.arg(1), 0.0.into()]);
     }
     out.extend(&subject[copied..])?;
-    Ok(lua.give_buffer(out)? + lua.give(count)?)
+    Ok(lua.return_buffer(out)? + lua.return_value(count)?)
 }
 
 /// Appends a replacement string, expanding `%0` to the match and `%1` to `%9` to its captures.

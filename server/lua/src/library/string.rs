@@ -3,7 +3,7 @@
 use super::search::{self, position};
 use super::{Functions, format, open_library};
 use crate::Lua;
-use crate::meter::PIECE;
+use crate::meter::CHUNK_LEN;
 use crate::value::Result;
 use std::ops::Range;
 
@@ -18,7 +18,7 @@ const FUNCTIONS: Functions = &[
     ("format", format::format),
     ("gmatch", search::gmatch),
     ("gsub", search::gsub),
-    ("len", |lua| lua.check_str(1).and_then(|string| lua.give(lua.bytes(string).len()))),
+    ("len", |lua| lua.check_str(1).and_then(|string| lua.return_value(lua.bytes(string).len()))),
     ("lower", |lua| convert(lua, <[u8]>::make_ascii_lowercase)),
     ("match", search::first_match),
     ("rep", rep),
@@ -43,7 +43,7 @@ fn sub(lua: &mut Lua) -> Result<usize> {
     let text = lua.check_text(1)?;
     let (first, last) = (lua.check_integer(2)?, lua.opt_integer(3, -1)?);
     let len = text.len();
-    lua.give_bytes(&text[range(position(first, len), position(last, len), len)])
+    lua.return_bytes(&text[range(position(first, len), position(last, len), len)])
 }
 
 fn byte(lua: &mut Lua) -> Result<usize> {
@@ -65,7 +65,7 @@ fn char(lua: &mut Lua) -> Result<usize> {
         lua.charge(1)?;
         text.push(u8::try_from(lua.check_int(number)?).map_err(|_| lua.arg_error(number, "invalid value"))?)?;
     }
-    lua.give_buffer(text)
+    lua.return_buffer(text)
 }
 
 /// Returns only the Lua 5.1 bytecode header, because bytecode can never be loaded.
@@ -74,7 +74,7 @@ fn dump(lua: &mut Lua) -> Result<usize> {
     if lua.environment(function).is_none() {
         return Err(lua.error("unable to dump given function"));
     }
-    lua.give_bytes(b"\x1bLua\x51\x00\x01\x04\x08\x04\x08\x00")
+    lua.return_bytes(b"\x1bLua\x51\x00\x01\x04\x08\x04\x08\x00")
 }
 
 /// Applies `change` to each piece, and pushes their concatenation as the result.
@@ -91,17 +91,17 @@ fn from_pieces<'a>(
         changed.extend(piece)?;
         change(&mut changed[start..]);
     }
-    lua.give_buffer(changed)
+    lua.return_buffer(changed)
 }
 
 fn convert(lua: &mut Lua, change: fn(&mut [u8])) -> Result<usize> {
     let text = lua.check_text(1)?;
-    from_pieces(lua, text.len(), text.chunks(PIECE), change)
+    from_pieces(lua, text.len(), text.chunks(CHUNK_LEN), change)
 }
 
 fn reverse(lua: &mut Lua) -> Result<usize> {
     let text = lua.check_text(1)?;
-    from_pieces(lua, text.len(), text.rchunks(PIECE), <[u8]>::reverse)
+    from_pieces(lua, text.len(), text.rchunks(CHUNK_LEN), <[u8]>::reverse)
 }
 
 fn rep(lua: &mut Lua) -> Result<usize> {
@@ -116,5 +116,5 @@ fn rep(lua: &mut Lua) -> Result<usize> {
         repeated.extend(&text)?;
         repeated.repeat_to(len)?;
     }
-    lua.give_buffer(repeated)
+    lua.return_buffer(repeated)
 }

@@ -2,14 +2,14 @@
 
 use super::{Functions, integer, sort};
 use crate::Lua;
-use crate::meter::PIECE;
+use crate::meter::CHUNK_LEN;
 use crate::value::{Result, Table, Value};
 
 pub(super) const FUNCTIONS: Functions = &[
     ("concat", concat),
     ("foreach", foreach),
     ("foreachi", foreachi),
-    ("getn", |lua| lua.check_table(1).and_then(|table| lua.give(lua.raw_len(table)))),
+    ("getn", |lua| lua.check_table(1).and_then(|table| lua.return_value(lua.raw_len(table)))),
     ("maxn", maxn),
     ("insert", insert),
     ("remove", remove),
@@ -59,7 +59,7 @@ fn concat(lua: &mut Lua) -> Result<usize> {
             joined.extend(&separator)?;
         }
     }
-    lua.give_buffer(joined)
+    lua.return_buffer(joined)
 }
 
 fn foreach(lua: &mut Lua) -> Result<usize> {
@@ -70,7 +70,7 @@ fn foreach(lua: &mut Lua) -> Result<usize> {
         lua.push(key)?;
         let result = lua.call(function, &[key, value])?;
         if !result.is_nil() {
-            return lua.give(result);
+            return lua.return_value(result);
         }
         previous = lua.pop();
     }
@@ -83,7 +83,7 @@ fn foreachi(lua: &mut Lua) -> Result<usize> {
     for index in 1..=len {
         let result = lua.call(function, &[integer(index), item(lua, table, index)])?;
         if !result.is_nil() {
-            return lua.give(result);
+            return lua.return_value(result);
         }
     }
     Ok(0)
@@ -96,7 +96,7 @@ fn maxn(lua: &mut Lua) -> Result<usize> {
     while let Some((key, _)) = lua.next_entry(table, &mut cursor)? {
         max = key.as_number().filter(|&key| key > max).unwrap_or(max);
     }
-    lua.give(max)
+    lua.return_value(max)
 }
 
 /// Returns the items `first..=last` as a slice, if they can be shifted with one short copy.
@@ -104,7 +104,7 @@ fn movable(lua: &mut Lua, table: Table, first: i64, last: i64) -> Option<&mut [V
     let data = &mut lua.heap.tables[table.0];
     let items = data.array.get_mut(usize::try_from(first - 1).ok()?..usize::try_from(last).ok()?)?;
     lua.meter.spend(items.len() / 2);
-    (!data.is_readonly && (1..=PIECE).contains(&items.len())).then_some(items)
+    (!data.is_readonly && (1..=CHUNK_LEN).contains(&items.len())).then_some(items)
 }
 
 fn insert(lua: &mut Lua) -> Result<usize> {
@@ -141,5 +141,5 @@ fn remove(lua: &mut Lua) -> Result<usize> {
         }
     }
     set_item(lua, table, len, Value::NIL)?;
-    lua.give(removed)
+    lua.return_value(removed)
 }

@@ -2,7 +2,7 @@
 
 use crate::Lua;
 use crate::code::Varargs;
-use crate::heap::Event;
+use crate::heap::MetaField;
 use crate::heap::objects::{FunctionData, Native};
 use crate::heap::stack::{Caller, Frame, WINDOW};
 use crate::value::{Function, Result, Value};
@@ -24,14 +24,14 @@ const CALL_STEPS: usize = 16;
 
 /// The height of the stack before a call.
 #[derive(Clone, Copy)]
-pub struct Mark {
+pub struct StackMark {
     pub(crate) top: usize,
     pub(crate) frames: usize,
 }
 
 /// The result of starting a call.
 #[derive(PartialEq, Eq)]
-pub(crate) enum Begun {
+pub(crate) enum CallStart {
     /// A Lua function's frame has been pushed, and is ready to run.
     Entered,
     /// A native function has returned.
@@ -58,7 +58,7 @@ impl Lua {
         self.collect_if_due()?;
         self.native_depth += 1;
         let result = match self.begin_call(start, wanted, Caller::Native) {
-            Ok(Begun::Entered) => self.execute(),
+            Ok(CallStart::Entered) => self.execute(),
             other => other.map(drop),
         };
         self.native_depth -= 1;
@@ -69,12 +69,12 @@ impl Lua {
         result
     }
 
-    pub fn mark(&self) -> Mark {
-        Mark { top: self.stack.top, frames: self.stack.frames.len() }
+    pub fn mark(&self) -> StackMark {
+        StackMark { top: self.stack.top, frames: self.stack.frames.len() }
     }
 
     /// Removes the frames and values that a failed call has left.
-    pub fn unwind(&mut self, mark: Mark) {
+    pub fn unwind(&mut self, mark: StackMark) {
         self.stack.close_upvalues(mark.top, &mut self.heap.upvalues);
         self.stack.frames.truncate(mark.frames);
         self.stack.top = mark.top;
@@ -94,7 +94,7 @@ impl Lua {
 
     /// Begins to call the value at `start` with the values up to the top.
     #[inline]
-    pub(crate) fn begin_call(&mut self, start: usize, wanted: Option<u8>, caller: Caller) -> Result<Begun> {
+    pub(crate) fn begin_call(&mut self, start: usize, wanted: Option<u8>, caller: Caller) -> Result<CallStart> {
         let function = match self.stack.values[start].as_function() {
             Some(function) => function,
             None => self.insert_call_handler(start, caller)?,
@@ -108,12 +108,12 @@ impl Lua {
         let frame = Frame { function, start: start as u32, base, end, pc: 0, tail_calls: 0, wanted, caller };
         let FunctionData::Native { body, .. } = &self.heap.functions[function.0] else {
             self.enter(frame)?;
-            return Ok(Begun::Entered);
+            return Ok(CallStart::Entered);
         };
         let body = body.clone();
         self.stack.frames.push(frame)?;
         self.run_native(&body)?;
-        Ok(Begun::Finished)
+        Ok(CallStart::Finished)
     }
 
     /// Runs the native function of the innermost frame, and pops that frame.
@@ -130,7 +130,7 @@ impl Lua {
     #[cold]
     fn insert_call_handler(&mut self, start: usize, caller: Caller) -> Result<Function> {
         let value = self.stack.values[start];
-        let Some(handler) = self.heap.metamethod(value, Event::Call).as_function() else {
+        let Some(handler) = self.heap.metamethod(value, MetaField::Call).as_function() else {
             let frame = self.stack.frames.last().filter(|_| caller == Caller::Lua);
             let register = frame.and_then(|frame| u8::try_from(start - frame.base as usize).ok());
             return Err(self.operand_error("call", value, register));

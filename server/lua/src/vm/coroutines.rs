@@ -4,7 +4,7 @@
 //! exits that interpreter loop and leaves the frames intact. As in Lua 5.1, a coroutine therefore cannot yield across a
 //! native call.
 
-use super::calls::{Begun, NATIVE_DEPTH_MAX};
+use super::calls::{CallStart, NATIVE_DEPTH_MAX};
 use crate::Lua;
 use crate::heap::objects::Status;
 use crate::heap::stack::{Caller, Stack};
@@ -68,7 +68,7 @@ impl Lua {
     /// Starts the running coroutine, or returns from its `yield`, with the values from `first` on.
     fn run_coroutine(&mut self, first: usize) -> Result<()> {
         let is_running = if self.stack.frames.is_empty() {
-            self.begin_call(0, None, Caller::Native)? == Begun::Entered
+            self.begin_call(0, None, Caller::Native)? == CallStart::Entered
         } else {
             self.finish_call(first)?;
             !self.stack.frames.is_empty()

@@ -9,14 +9,14 @@ use crate::heap::objects::{Closure, FunctionData, Native, Upvalue};
 use crate::heap::stack::{Caller, Frame, Stack, WINDOW, close_upvalues};
 use crate::heap::strings::Strings;
 use crate::heap::table::TableData;
-use crate::heap::{Event, Fixed, Heap};
+use crate::heap::{MetaField, PermanentObjects, Heap};
 use crate::value::{Error, Table, Value};
 use std::cell::Cell;
 
 /// Why the loop has ended.
 pub(super) enum Exit {
     /// The instruction needs the slow path. The frame's `pc` already points past it.
-    Unusual(Instruction),
+    SlowPath(Instruction),
     /// A frame has been pushed for this native function, which must now be run.
     Native(Native),
     /// The host must be polled.
@@ -35,13 +35,13 @@ fn inherited(
     key: Value,
     tables: &Arena<TableData>,
     strings: &Strings,
-    fixed: &Fixed,
+    fixed: &PermanentObjects,
 ) -> Option<Value> {
     const DEPTH_MAX: usize = 4;
     for _ in 0..DEPTH_MAX {
         let handler = fixed
             .metatable(object, tables)
-            .map_or(Value::NIL, |metatable| fixed.handler(&tables[metatable.0], Event::Index, strings));
+            .map_or(Value::NIL, |metatable| fixed.handler(&tables[metatable.0], MetaField::Index, strings));
         if handler.is_nil() {
             return object.as_table().map(|_| Value::NIL);
         }
@@ -108,17 +108,17 @@ impl Lua {
                         }
                     };
                 }
-                macro_rules! unusual {
+                macro_rules! slow_path {
                     () => {
-                        break 'frame Exit::Unusual(*i)
+                        break 'frame Exit::SlowPath(*i)
                     };
                 }
                 // Unwraps an option, or exits to the slow path.
-                macro_rules! usual {
+                macro_rules! or_slow_path {
                     ($option:expr) => {
                         match $option {
                             Some(value) => value,
-                            None => unusual!(),
+                            None => slow_path!(),
                         }
                     };
                 }
@@ -175,7 +175,7 @@ impl Lua {
                     ($op:ident, $left:expr, $right:expr) => {{
                         let result = Op::$op.compute($left.float(), $right.float());
                         if result.is_nan() {
-                            unusual!();
+                            slow_path!();
                         }
                         reg!(i.a).set(Value::ordinary(result));
                     }};
@@ -184,7 +184,7 @@ impl Lua {
                     ($left:expr, $operator:tt, $right:expr) => {{
                         let (left, right) = ($left.float(), $right.float());
                         if left.is_nan() || right.is_nan() {
-                            unusual!();
+                            slow_path!();
                         }
                         branch!((left $operator right) == (i.a != 0))
                     }};
@@ -203,24 +203,24 @@ impl Lua {
                         };
                         match own {
                             Some(value) => value,
-                            None => usual!(inherited(object, $key, tables, strings, fixed)),
+                            None => or_slow_path!(inherited(object, $key, tables, strings, fixed)),
                         }
                     }};
                 }
                 // `$lookup` finds the key's slot in `$data`.
                 macro_rules! set {
                     ($key:ident, $data:ident => $lookup:expr) => {{
-                        let $data = &mut tables[usual!(reg!(i.a).get().as_table()).0];
+                        let $data = &mut tables[or_slow_path!(reg!(i.a).get().as_table()).0];
                         let (value, is_plain) = (operand!(i.operand_c()), $data.metatable.is_none());
                         if $data.is_readonly {
-                            unusual!();
+                            slow_path!();
                         }
                         match $lookup {
                             Some(slot) if is_plain || !slot.is_nil() => *slot = value,
                             None if is_plain && $key.is_valid_key() => {
                                 attempt!($data.insert($key, value, strings, meter))
                             }
-                            _ => unusual!(),
+                            _ => slow_path!(),
                         }
                     }};
                 }
@@ -251,7 +251,7 @@ impl Lua {
                     },
                     Op::GetGlobal => {
                         let key = constant!(i.x());
-                        let hash = strings.lua_hash(usual!(key.as_str()));
+                        let hash = strings.lua_hash(or_slow_path!(key.as_str()));
                         let environment = closure.environment.into();
                         reg!(i.a).set(get!(environment, key, data => data.get_field(key, hash, strings)));
                     }
@@ -306,7 +306,7 @@ impl Lua {
                         let value = reg!(i.b).get();
                         let len = match value.as_table() {
                             Some(table) => tables[table.0].border(strings, meter),
-                            None => strings.text(usual!(value.as_str())).len(),
+                            None => strings.text(or_slow_path!(value.as_str())).len(),
                         };
                         reg!(i.a).set(len.into());
                         poll_if_due!();
@@ -320,7 +320,7 @@ impl Lua {
                         if !is_equal
                             && left.as_table().is_some_and(|table| tables[table.0].metatable.is_some())
                         {
-                            unusual!();
+                            slow_path!();
                         }
                         branch!(is_equal == (i.a != 0));
                     }
@@ -341,7 +341,7 @@ impl Lua {
                     Op::ForPrepare => {
                         let first = reg!(i.a).get().float() - after_a!(2).get().float();
                         if first.is_nan() || after_a!(1).get().float().is_nan() {
-                            unusual!();
+                            slow_path!();
                         }
                         reg!(i.a).set(Value::ordinary(first));
                         jump!();
@@ -359,15 +359,15 @@ impl Lua {
                     Op::ForIn => {
                         let iterator = reg!(i.a).get();
                         let previous = after_a!(2).get();
-                        let data = &tables[usual!(after_a!(1).get().as_table()).0];
+                        let data = &tables[or_slow_path!(after_a!(1).get().as_table()).0];
                         let entry = if iterator.is(fixed.next_item) {
-                            let index = usual!(previous.as_index());
+                            let index = or_slow_path!(previous.as_index());
                             let value = data.get_index(index + 1, strings);
                             if value.is_nil() { None } else { Some(((index + 1).into(), value)) }
                         } else if iterator.is(fixed.next_entry) {
-                            attempt!(data.next(&mut usual!(data.cursor_after(previous, strings)), meter))
+                            attempt!(data.next(&mut or_slow_path!(data.cursor_after(previous, strings)), meter))
                         } else {
-                            unusual!()
+                            slow_path!()
                         };
                         if let Some((key, value)) = entry {
                             after_a!(2).set(key);
@@ -379,12 +379,12 @@ impl Lua {
                     }
 
                     Op::Call if !STEPS && frames.len() < self.frames_max => {
-                        let function = usual!(reg!(i.a).get().as_function());
+                        let function = or_slow_path!(reg!(i.a).get().as_function());
                         let start = base + usize::from(i.a);
                         let end = if i.b == 0 { *top } else { start + usize::from(i.b) };
                         macro_rules! push_frame {
                             ($end:expr) => {
-                                usual!(frames.last_mut()).pc = pc as u32;
+                                or_slow_path!(frames.last_mut()).pc = pc as u32;
                                 attempt!(frames.push(Frame {
                                     function,
                                     start: start as u32,
@@ -414,7 +414,7 @@ impl Lua {
                                 let prototype = &*callee.prototype;
                                 let first = start + 1;
                                 if prototype.varargs != Varargs::Dropped || first + WINDOW > values.len() {
-                                    unusual!();
+                                    slow_path!();
                                 }
                                 let given = (end - first).min(prototype.parameters.into());
                                 (given..prototype.initialized.into())
@@ -422,11 +422,11 @@ impl Lua {
                                 push_frame!(first + usize::from(prototype.registers));
                                 switch_frame!(callee, first, 0);
                             }
-                            FunctionData::Free => unusual!(),
+                            FunctionData::Free => slow_path!(),
                         }
                     }
                     Op::Return if !STEPS && i.b != 0 => {
-                        let Frame { start, wanted, caller, .. } = *usual!(frames.last());
+                        let Frame { start, wanted, caller, .. } = *or_slow_path!(frames.last());
                         let start = start as usize;
                         let count = wanted.unwrap_or(i.b - 1);
                         close_upvalues(open, base, upvalues, |position| values[position].get());
@@ -447,13 +447,13 @@ impl Lua {
                         close_upvalues(open, base + usize::from(i.a), upvalues, |at| values[at].get())
                     }
                     Op::SetList if i.b != 0 => {
-                        let array = &mut tables[usual!(reg!(i.a).get().as_table()).0].array;
+                        let array = &mut tables[or_slow_path!(reg!(i.a).get().as_table()).0].array;
                         let first = i.x() as usize * LIST_BATCH;
-                        let slots = usual!(array.get_mut(first..first + usize::from(i.b)));
+                        let slots = or_slow_path!(array.get_mut(first..first + usize::from(i.b)));
                         slots.iter_mut().zip(1..).for_each(|(slot, n)| *slot = after_a!(n).get());
                     }
-                    Op::Call | Op::TailCall | Op::Return | Op::Vararg | Op::Closure => unusual!(),
-                    Op::SetGlobal | Op::NewTable | Op::SetList | Op::Pow | Op::Concat => unusual!(),
+                    Op::Call | Op::TailCall | Op::Return | Op::Vararg | Op::Closure => slow_path!(),
+                    Op::SetGlobal | Op::NewTable | Op::SetList | Op::Pow | Op::Concat => slow_path!(),
                 }
                 if STEPS {
                     break 'frame Exit::Stepped;

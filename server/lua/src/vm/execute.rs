@@ -1,6 +1,6 @@
 //! The interpreter's outer loop, which runs slow-path instructions and the line hook.
 
-use super::calls::Begun;
+use super::calls::CallStart;
 use super::dispatch::Exit;
 use crate::Lua;
 use crate::code::{Instruction, LIST_BATCH, Op, Operand, Origin, Prototype, unpack_size};
@@ -9,7 +9,7 @@ use crate::heap::stack::Caller;
 use crate::value::{Error, Result, Value};
 
 /// The cost of a slow-path instruction.
-const UNUSUAL_STEPS: usize = 8;
+const SLOW_PATH_STEPS: usize = 8;
 
 impl Lua {
     /// Runs Lua code until control returns to the Rust caller.
@@ -25,14 +25,14 @@ impl Lua {
             };
             match exit {
                 Exit::Native(body) => self.run_native(&body)?,
-                Exit::Unusual(i) => match i.op {
+                Exit::SlowPath(i) => match i.op {
                     Op::Call => _ = self.call_register(i, i.c.checked_sub(1))?,
                     Op::Return => {
                         if self.return_from(i)? == Caller::Native {
                             return Ok(());
                         }
                     }
-                    _ => self.run_unusual(i)?,
+                    _ => self.run_slow_path(i)?,
                 },
                 Exit::PollDue => {
                     if let Err(error) = self.meter.poll() {
@@ -96,7 +96,7 @@ impl Lua {
     }
 
     #[inline]
-    fn call_register(&mut self, i: Instruction, wanted: Option<u8>) -> Result<Begun> {
+    fn call_register(&mut self, i: Instruction, wanted: Option<u8>) -> Result<CallStart> {
         let start = self.stack.frame().base as usize + usize::from(i.a);
         if i.b != 0 {
             self.stack.top = start + usize::from(i.b);
@@ -110,7 +110,7 @@ impl Lua {
         if i.b != 0 {
             self.stack.top = first + usize::from(i.b - 1);
         }
-        self.meter.charge(UNUSUAL_STEPS)?;
+        self.meter.charge(SLOW_PATH_STEPS)?;
         self.stack.close_upvalues(frame.base as usize, &mut self.heap.upvalues);
         self.finish_call(first)?;
         Ok(frame.caller)
@@ -125,20 +125,20 @@ impl Lua {
     }
 
     #[inline(never)]
-    fn run_unusual(&mut self, i: Instruction) -> Result<()> {
+    fn run_slow_path(&mut self, i: Instruction) -> Result<()> {
         let frame = *self.stack.frame();
         let base = frame.base as usize;
         let a = frame.base as usize + usize::from(i.a);
         if i.op == Op::TailCall {
             // The results of a native function are returned by the instruction that follows.
-            if self.call_register(i, None)? == Begun::Entered {
+            if self.call_register(i, None)? == CallStart::Entered {
                 self.replace_caller();
             }
             return Ok(());
         }
         // Move the stack top above the registers, so that metamethod calls do not overwrite them.
         let top = std::mem::replace(&mut self.stack.top, frame.end as usize);
-        self.meter.charge(UNUSUAL_STEPS)?;
+        self.meter.charge(SLOW_PATH_STEPS)?;
         match i.op.general() {
             Op::Vararg => self.copy_varargs(a, i.b.checked_sub(1)),
             Op::SetList => {
@@ -271,7 +271,7 @@ impl Lua {
                 }
             });
         }
-        self.meter.spend(UNUSUAL_STEPS * upvalues.len());
+        self.meter.spend(SLOW_PATH_STEPS * upvalues.len());
         let closure = Closure { prototype, environment: parent.environment, upvalues: upvalues.into() };
         Ok(self.heap.new_function(FunctionData::Lua(closure))?.into())
     }

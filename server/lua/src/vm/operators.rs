@@ -4,9 +4,9 @@
 
 use crate::Lua;
 use crate::code::Op;
-use crate::heap::Event;
+use crate::heap::MetaField;
 use crate::heap::strings::compare;
-use crate::meter::PIECE;
+use crate::meter::CHUNK_LEN;
 use crate::number;
 use crate::value::{Result, Str, Table, Value, View};
 use std::cmp::Ordering;
@@ -34,7 +34,7 @@ impl Lua {
             if let Some(value) = value.filter(|value| !value.is_nil()) {
                 return Ok(value);
             }
-            let handler = self.heap.metamethod(object, Event::Index);
+            let handler = self.heap.metamethod(object, MetaField::Index);
             if handler.is_nil() {
                 return value.ok_or_else(|| self.operand_error("index", object, register));
             } else if handler.as_function().is_some() {
@@ -54,7 +54,7 @@ impl Lua {
         mut register: Option<u8>,
     ) -> Result<()> {
         for _ in 0..HANDLERS_MAX {
-            let handler = self.heap.metamethod(object, Event::NewIndex);
+            let handler = self.heap.metamethod(object, MetaField::NewIndex);
             if let Some(table) = object.as_table() {
                 if handler.is_nil() || !self.raw_get(table, key).is_nil() {
                     return self.raw_set(table, key, value);
@@ -83,7 +83,7 @@ impl Lua {
     }
 
     /// Calls the left operand's metamethod, falling back to the right operand's.
-    fn call_binary(&mut self, event: Event, left: Value, right: Value) -> Result<Option<Value>> {
+    fn call_binary(&mut self, event: MetaField, left: Value, right: Value) -> Result<Option<Value>> {
         let mut handler = self.heap.metamethod(left, event);
         if handler.is_nil() {
             handler = self.heap.metamethod(right, event);
@@ -99,13 +99,13 @@ impl Lua {
             return Ok(op.compute(left, right).into());
         }
         let event = match op {
-            Op::Add => Event::Add,
-            Op::Sub => Event::Sub,
-            Op::Mul => Event::Mul,
-            Op::Div => Event::Div,
-            Op::Mod => Event::Mod,
-            Op::Pow => Event::Pow,
-            _ => Event::Negate,
+            Op::Add => MetaField::Add,
+            Op::Sub => MetaField::Sub,
+            Op::Mul => MetaField::Mul,
+            Op::Div => MetaField::Div,
+            Op::Mod => MetaField::Mod,
+            Op::Pow => MetaField::Pow,
+            _ => MetaField::Negate,
         };
         let (culprit, register) = if left_number.is_none() { left } else { right };
         let result = self.call_binary(event, left.0, right.0)?;
@@ -114,12 +114,12 @@ impl Lua {
 
     /// Returns `#value` for a value that is neither a table nor a string.
     pub(crate) fn length_by_handler(&mut self, value: Value, register: u8) -> Result<Value> {
-        let result = self.call_binary(Event::Length, value, Value::NIL)?;
+        let result = self.call_binary(MetaField::Length, value, Value::NIL)?;
         result.ok_or_else(|| self.operand_error("get length of", value, Some(register)))
     }
 
     /// Calls the metamethod of a comparison, if both operands have the same one.
-    fn call_comparison(&mut self, event: Event, left: Value, right: Value) -> Result<Option<bool>> {
+    fn call_comparison(&mut self, event: MetaField, left: Value, right: Value) -> Result<Option<bool>> {
         let handler = self.heap.metamethod(left, event);
         if handler.is_nil() || handler != self.heap.metamethod(right, event) {
             return Ok(None);
@@ -131,7 +131,7 @@ impl Lua {
         if left == right || left.as_table().is_none() || right.as_table().is_none() {
             return Ok(left == right);
         }
-        Ok(self.call_comparison(Event::Equal, left, right)? == Some(true))
+        Ok(self.call_comparison(MetaField::Equal, left, right)? == Some(true))
     }
 
     fn compare_strings(&self, left: Str, right: Str) -> Result<Ordering> {
@@ -143,7 +143,7 @@ impl Lua {
         let result = match (left.view(), right.view()) {
             (View::Number(left), View::Number(right)) => Some(left < right),
             (View::Str(left), View::Str(right)) => Some(self.compare_strings(left, right)?.is_lt()),
-            (View::Table(_), View::Table(_)) => self.call_comparison(Event::Less, left, right)?,
+            (View::Table(_), View::Table(_)) => self.call_comparison(MetaField::Less, left, right)?,
             _ => None,
         };
         result.ok_or_else(|| self.order_error(left, right))
@@ -153,8 +153,8 @@ impl Lua {
         let result = match (left.view(), right.view()) {
             (View::Number(left), View::Number(right)) => Some(left <= right),
             (View::Str(left), View::Str(right)) => Some(self.compare_strings(left, right)?.is_le()),
-            (View::Table(_), View::Table(_)) => match self.call_comparison(Event::LessEqual, left, right)? {
-                None => self.call_comparison(Event::Less, right, left)?.map(|is_greater| !is_greater),
+            (View::Table(_), View::Table(_)) => match self.call_comparison(MetaField::LessEqual, left, right)? {
+                None => self.call_comparison(MetaField::Less, right, left)?.map(|is_greater| !is_greater),
                 result => result,
             },
             _ => None,
@@ -176,7 +176,7 @@ impl Lua {
                 last -= 1;
                 let (left, right) = (self.stack.values[end - 2], self.stack.values[end - 1]);
                 let (culprit, register) = if is_text(&left) { (right, last + 1) } else { (left, last) };
-                let result = self.call_binary(Event::Concat, left, right)?;
+                let result = self.call_binary(MetaField::Concat, left, right)?;
                 result.ok_or_else(|| self.operand_error("concatenate", culprit, Some(register)))?
             };
             self.stack.values[base + usize::from(last)] = result;
@@ -190,7 +190,7 @@ impl Lua {
         let strings = &mut self.heap.strings;
         let len_of = |part: &Value| part.as_str().map_or(NUMBER_MAX_BYTES, |part| strings.text(part).len());
         let len = parts.iter().map(len_of).sum();
-        if len <= PIECE {
+        if len <= CHUNK_LEN {
             self.scratch.clear();
             for part in parts {
                 match part.as_str() {

@@ -139,7 +139,7 @@ fn trace(lua: &Lua) -> Result<()> {
 
 /// redis.breakpoint
 pub(crate) fn breakpoint(lua: &mut Lua) -> Result<usize> {
-    lua.give(with_debugger(Debugger::ask_to_stop).is_some())
+    lua.return_value(with_debugger(Debugger::ask_to_stop).is_some())
 }
 
 /// redis.debug: shows values in the debugger's console.

@@ -21,11 +21,11 @@ pub(super) fn open(lua: &mut Lua, shared: &Rc<Shared>, purpose: Purpose) -> Resu
     let os = lua.table(0, 0)?;
     lua.register(os, "clock", |lua| {
         let cpu = os::limits::cpu_of_process();
-        lua.give(cpu.user + cpu.system)
+        lua.return_value(cpu.user + cpu.system)
     })?;
     lua.set_field(globals, "os", os)?;
     if purpose == Purpose::Scripts {
-        lua.register(api, "replicate_commands", |lua| lua.give(true))?;
+        lua.register(api, "replicate_commands", |lua| lua.return_value(true))?;
         lua.register(api, "breakpoint", debug::breakpoint)?;
         lua.register(api, "debug", debug::log_values)?;
         lua.register(globals, "__redis__err__handler", errors::handler)?;

@@ -144,5 +144,5 @@ pub(super) fn handler(lua: &mut Lua) -> Result<usize> {
         extensions::set_text(lua, error, "source", &*place.source)?;
         lua.set_field(error, "line", place.line as f64)?;
     }
-    lua.give(error)
+    lua.return_value(error)
 }

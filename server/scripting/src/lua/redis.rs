@@ -89,8 +89,8 @@ fn call(lua: &mut Lua, shared: &Shared, on_error: OnError) -> Result<usize> {
         *argv = ArgVec::default();
     }
     match result {
-        Ok(value) => lua.give(value),
-        Err(Error::Raised(error)) if on_error == OnError::Return => lua.give(error),
+        Ok(value) => lua.return_value(value),
+        Err(Error::Raised(error)) if on_error == OnError::Return => lua.return_value(error),
         Err(error) => Err(error),
     }
 }
@@ -173,7 +173,7 @@ fn acl_check_cmd(lua: &mut Lua) -> Result<usize> {
     let mut argv = ArgVec::default();
     read_command(lua, &mut argv)?;
     match with_host(|host| host.may_call(argv.as_argv())).flatten() {
-        Some(is_allowed) => lua.give(is_allowed),
+        Some(is_allowed) => lua.return_value(is_allowed),
         None => Err(raise(lua, "Invalid command passed to redis.acl_check_cmd()")),
     }
 }
@@ -184,7 +184,7 @@ fn reply_table(lua: &mut Lua, make: fn(&mut Lua, lua::Str) -> Result<Table>) -> 
         (1, View::Str(text)) => make(lua, text)?,
         _ => errors::table(lua, b"wrong number or type of arguments")?,
     };
-    lua.give(table)
+    lua.return_value(table)
 }
 
 /// Adds an error code if the text has none.
@@ -237,7 +237,7 @@ fn sha1hex(lua: &mut Lua) -> Result<usize> {
             hasher.update(piece);
         }
     }
-    lua.give_bytes(Sha::finish(hasher).as_bytes())
+    lua.return_bytes(Sha::finish(hasher).as_bytes())
 }
 
 /// Returns the argument of a function that takes one integer. Any other value counts as 0.

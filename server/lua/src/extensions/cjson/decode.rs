@@ -2,7 +2,7 @@
 
 use super::Settings;
 use crate::extensions::{DEPTH_MAX, list_for};
-use crate::meter::{BYTES_PER_STEP, PIECE};
+use crate::meter::{BYTES_PER_STEP, CHUNK_LEN};
 use crate::{Buffer, Error, Lua, Result, Str, Value, number};
 
 pub(super) fn decode(lua: &mut Lua, settings: &Settings) -> Result<usize> {
@@ -19,13 +19,13 @@ pub(super) fn decode(lua: &mut Lua, settings: &Settings) -> Result<usize> {
     let first = decoder.token()?;
     let value = decoder.value(first, 0)?;
     match decoder.token()? {
-        Kind::End => lua.give(value),
+        Token::End => lua.return_value(value),
         other => Err(decoder.unexpected("the end", other)),
     }
 }
 
 #[derive(Clone, Copy)]
-enum Kind {
+enum Token {
     ObjectBegin,
     ObjectEnd,
     ArrayBegin,
@@ -40,21 +40,21 @@ enum Kind {
     Error(&'static str),
 }
 
-impl Kind {
+impl Token {
     fn name(self) -> &'static str {
         match self {
-            Kind::ObjectBegin => "T_OBJ_BEGIN",
-            Kind::ObjectEnd => "T_OBJ_END",
-            Kind::ArrayBegin => "T_ARR_BEGIN",
-            Kind::ArrayEnd => "T_ARR_END",
-            Kind::String(_) => "T_STRING",
-            Kind::Number(_) => "T_NUMBER",
-            Kind::Boolean(_) => "T_BOOLEAN",
-            Kind::Null => "T_NULL",
-            Kind::Colon => "T_COLON",
-            Kind::Comma => "T_COMMA",
-            Kind::End => "T_END",
-            Kind::Error(text) => text,
+            Token::ObjectBegin => "T_OBJ_BEGIN",
+            Token::ObjectEnd => "T_OBJ_END",
+            Token::ArrayBegin => "T_ARR_BEGIN",
+            Token::ArrayEnd => "T_ARR_END",
+            Token::String(_) => "T_STRING",
+            Token::Number(_) => "T_NUMBER",
+            Token::Boolean(_) => "T_BOOLEAN",
+            Token::Null => "T_NULL",
+            Token::Colon => "T_COLON",
+            Token::Comma => "T_COMMA",
+            Token::End => "T_END",
+            Token::Error(text) => text,
         }
     }
 }
@@ -74,21 +74,21 @@ struct Decoder<'a> {
 
 impl Decoder<'_> {
     #[cold]
-    fn unexpected(&mut self, expected: &str, found: Kind) -> Error {
+    fn unexpected(&mut self, expected: &str, found: Token) -> Error {
         // An error inside a string is reported at its exact position, not at the start of the token.
-        let at = 1 + if matches!(found, Kind::Error(_)) { self.at } else { self.token_at };
+        let at = 1 + if matches!(found, Token::Error(_)) { self.at } else { self.token_at };
         self.lua.error(format!("Expected {expected} but found {} at character {at}", found.name()))
     }
 
     #[inline]
-    fn value(&mut self, token: Kind, depth: usize) -> Result<Value> {
+    fn value(&mut self, token: Token, depth: usize) -> Result<Value> {
         match token {
-            Kind::String(text) => Ok(text.into()),
-            Kind::Number(n) => Ok(n.into()),
-            Kind::Boolean(is_true) => Ok(is_true.into()),
-            Kind::Null => Ok(Value::NULL),
-            Kind::ArrayBegin => self.array(depth + 1),
-            Kind::ObjectBegin => self.object(depth + 1),
+            Token::String(text) => Ok(text.into()),
+            Token::Number(n) => Ok(n.into()),
+            Token::Boolean(is_true) => Ok(is_true.into()),
+            Token::Null => Ok(Value::NULL),
+            Token::ArrayBegin => self.array(depth + 1),
+            Token::ObjectBegin => self.object(depth + 1),
             _ => Err(self.unexpected("value", token)),
         }
     }
@@ -106,13 +106,13 @@ impl Decoder<'_> {
         self.check_depth(depth)?;
         let start = self.elements.len();
         let mut token = self.token()?;
-        if !matches!(token, Kind::ArrayEnd) {
+        if !matches!(token, Token::ArrayEnd) {
             loop {
                 let value = self.value(token, depth)?;
                 self.elements.push(value)?;
                 match self.token()? {
-                    Kind::Comma => token = self.token()?,
-                    Kind::ArrayEnd => break,
+                    Token::Comma => token = self.token()?,
+                    Token::ArrayEnd => break,
                     other => return Err(self.unexpected("comma or array end", other)),
                 }
             }
@@ -131,20 +131,20 @@ impl Decoder<'_> {
         // Do not presize the table. Its size affects key order, which must match lua-cjson.
         let table = self.lua.table(0, 0)?;
         let mut token = self.token()?;
-        if matches!(token, Kind::ObjectEnd) {
+        if matches!(token, Token::ObjectEnd) {
             return Ok(table.into());
         }
         loop {
-            let Kind::String(key) = token else { return Err(self.unexpected("object key string", token)) };
+            let Token::String(key) = token else { return Err(self.unexpected("object key string", token)) };
             match self.token()? {
-                Kind::Colon => token = self.token()?,
+                Token::Colon => token = self.token()?,
                 other => return Err(self.unexpected("colon", other)),
             }
             let value = self.value(token, depth)?;
             self.lua.raw_set(table, key, value)?;
             match self.token()? {
-                Kind::Comma => token = self.token()?,
-                Kind::ObjectEnd => return Ok(table.into()),
+                Token::Comma => token = self.token()?,
+                Token::ObjectEnd => return Ok(table.into()),
                 other => return Err(self.unexpected("comma or object end", other)),
             }
         }
@@ -152,68 +152,68 @@ impl Decoder<'_> {
 
     /// Reads the next token. Colons and commas, which make up half of all tokens, are handled inline.
     #[inline]
-    fn token(&mut self) -> Result<Kind> {
+    fn token(&mut self) -> Result<Token> {
         self.token_at = self.at;
         match self.text.get(self.at) {
-            Some(b',') => Ok(self.single(Kind::Comma)),
-            Some(b':') => Ok(self.single(Kind::Colon)),
+            Some(b',') => Ok(self.single(Token::Comma)),
+            Some(b':') => Ok(self.single(Token::Colon)),
             _ => self.any_token(),
         }
     }
 
     /// Reads the next token. A NUL ends the text.
-    fn any_token(&mut self) -> Result<Kind> {
+    fn any_token(&mut self) -> Result<Token> {
         while matches!(self.text.get(self.at), Some(b' ' | b'\t' | b'\n' | b'\r')) {
             self.lua.charge(1)?;
             self.at += 1;
         }
         self.token_at = self.at;
         let kind = match self.text.get(self.at).copied().unwrap_or(0) {
-            0 => Kind::End,
-            b'{' => self.single(Kind::ObjectBegin),
-            b'}' => self.single(Kind::ObjectEnd),
-            b'[' => self.single(Kind::ArrayBegin),
-            b']' => self.single(Kind::ArrayEnd),
-            b',' => self.single(Kind::Comma),
-            b':' => self.single(Kind::Colon),
+            0 => Token::End,
+            b'{' => self.single(Token::ObjectBegin),
+            b'}' => self.single(Token::ObjectEnd),
+            b'[' => self.single(Token::ArrayBegin),
+            b']' => self.single(Token::ArrayEnd),
+            b',' => self.single(Token::Comma),
+            b':' => self.single(Token::Colon),
             b'"' => return self.string(),
             b'-' | b'0'..=b'9' if !self.settings.decode_invalid.get() && self.is_invalid_number() => {
-                Kind::Error("invalid number")
+                Token::Error("invalid number")
             }
             b'-' | b'0'..=b'9' => self.number(),
             b'f' | b'i' | b'I' | b'n' | b'N' | b't' | b'+' => self.word(),
-            _ => Kind::Error("invalid token"),
+            _ => Token::Error("invalid token"),
         };
         self.lua.charge(4 + self.at - self.token_at)?;
         Ok(kind)
     }
 
     #[inline]
-    fn single(&mut self, kind: Kind) -> Kind {
+    fn single(&mut self, kind: Token) -> Token {
         self.at += 1;
         kind
     }
 
-    fn word(&mut self) -> Kind {
+    fn word(&mut self) -> Token {
         let (kind, len) = match self.text[self.at..] {
-            [b't', b'r', b'u', b'e', ..] => (Kind::Boolean(true), 4),
-            [b'f', b'a', b'l', b's', b'e', ..] => (Kind::Boolean(false), 5),
-            [b'n', b'u', b'l', b'l', ..] => (Kind::Null, 4),
+            [b't', b'r', b'u', b'e', ..] => (Token::Boolean(true), 4),
+            [b'f', b'a', b'l', b's', b'e', ..] => (Token::Boolean(false), 5),
+            [b'n', b'u', b'l', b'l', ..] => (Token::Null, 4),
             _ if self.settings.decode_invalid.get() && self.is_invalid_number() => return self.number(),
-            _ => (Kind::Error("invalid token"), 0),
+            _ => (Token::Error("invalid token"), 0),
         };
         self.at += len;
         kind
     }
 
-    fn number(&mut self) -> Kind {
+    fn number(&mut self) -> Token {
         let rest = &self.text[self.at..];
         match short_decimal(rest).or_else(|| number::parse_prefix(rest)) {
             Some((n, len)) => {
                 self.at += len;
-                Kind::Number(n)
+                Token::Number(n)
             }
-            None => Kind::Error("invalid number"),
+            None => Token::Error("invalid number"),
         }
     }
 
@@ -235,30 +235,30 @@ impl Decoder<'_> {
         }
     }
 
-    fn string(&mut self) -> Result<Kind> {
+    fn string(&mut self) -> Result<Token> {
         self.at += 1;
         self.unescaped.truncate(0);
         loop {
             let rest = &self.text[self.at..];
-            let piece = &rest[..rest.len().min(PIECE)];
+            let piece = &rest[..rest.len().min(CHUNK_LEN)];
             let len = piece.iter().position(|byte| matches!(byte, b'"' | b'\\' | 0)).unwrap_or(piece.len());
             self.lua.charge(4 + 4 * len / BYTES_PER_STEP)?;
             self.at += len;
             if rest.get(len) == Some(&b'"') && self.unescaped.is_empty() {
                 self.at += 1;
-                return self.lua.string(&rest[..len]).map(Kind::String);
+                return self.lua.string(&rest[..len]).map(Token::String);
             }
             self.unescaped.extend(&rest[..len])?;
             match rest.get(len) {
                 Some(b'"') => {
                     self.at += 1;
-                    return self.lua.string(&self.unescaped).map(Kind::String);
+                    return self.lua.string(&self.unescaped).map(Token::String);
                 }
                 Some(b'\\') => match self.escape() {
                     Ok(character) => self.unescaped.extend(character.encode_utf8(&mut [0; 4]).as_bytes())?,
-                    Err(why) => return Ok(Kind::Error(why)),
+                    Err(why) => return Ok(Token::Error(why)),
                 },
-                Some(0) | None => return Ok(Kind::Error("unexpected end of string")),
+                Some(0) | None => return Ok(Token::Error("unexpected end of string")),
                 Some(_) => {}
             }
         }

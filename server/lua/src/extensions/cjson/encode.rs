@@ -1,8 +1,8 @@
 //! `cjson.encode`.
 
 use super::{InvalidNumbers, Settings};
-use crate::extensions::{DEPTH_MAX, Indices};
-use crate::meter::PIECE;
+use crate::extensions::{DEPTH_MAX, IntegerKeys};
+use crate::meter::CHUNK_LEN;
 use crate::{Buffer, Error, Lua, Result, Str, Table, Value, View, number};
 
 pub(super) fn encode(lua: &mut Lua, settings: &Settings) -> Result<usize> {
@@ -14,7 +14,7 @@ pub(super) fn encode(lua: &mut Lua, settings: &Settings) -> Result<usize> {
     let mut encoder = Encoder { lua, settings, out };
     encoder.value(value, 0)?;
     let out = encoder.out;
-    lua.give_buffer(out)
+    lua.return_buffer(out)
 }
 
 struct Encoder<'a> {
@@ -56,8 +56,8 @@ impl Encoder<'_> {
     /// an object.
     fn array_len(&mut self, table: Table) -> Result<usize> {
         // lua-cjson stores the highest key in an `int`, which becomes negative on overflow.
-        let fits = |keys: &Indices| keys.max <= f64::from(i32::MAX);
-        let Some(Indices { max, count }) = Indices::of(self.lua, table)?.filter(fits) else { return Ok(0) };
+        let fits = |keys: &IntegerKeys| keys.max <= f64::from(i32::MAX);
+        let Some(IntegerKeys { max, count }) = IntegerKeys::of(self.lua, table)?.filter(fits) else { return Ok(0) };
         let ratio = self.settings.sparse_ratio.get();
         let safe = self.settings.sparse_safe.get();
         if ratio == 0 || max <= count as f64 * f64::from(ratio) || max <= f64::from(safe) {
@@ -113,7 +113,7 @@ impl Encoder<'_> {
     /// Appends a quoted string. Like lua-cjson, escapes `/` and DEL, and passes bytes above 127 through.
     fn string(&mut self, text: Str) -> Result<()> {
         self.out.push(b'"')?;
-        for mut rest in self.lua.bytes(text).chunks(PIECE) {
+        for mut rest in self.lua.bytes(text).chunks(CHUNK_LEN) {
             while let Some(plain) = rest.iter().position(|&byte| ESCAPES[usize::from(byte)] != 0) {
                 self.out.extend(&rest[..plain])?;
                 append_escape(&mut self.out, rest[plain])?;

@@ -74,7 +74,7 @@ const METHODS: &[(&str, Method)] = &[
     ("encode_keep_buffer", |lua, s| only_switch(lua, &s.keep_buffer)),
     ("encode_invalid_numbers", encode_invalid_numbers),
     ("decode_invalid_numbers", |lua, s| only_switch(lua, &s.decode_invalid)),
-    ("new", |lua, _| library(lua, &Rc::default()).and_then(|library| lua.give(library))),
+    ("new", |lua, _| library(lua, &Rc::default()).and_then(|library| lua.return_value(library))),
 ];
 
 pub(super) fn library(lua: &mut Lua, settings: &Rc<Settings>) -> Result<Table> {
@@ -128,13 +128,13 @@ const SWITCH: &[(&str, bool)] = &[("off", false), ("on", true)];
 fn only_integer(lua: &mut Lua, setting: &Cell<i32>, range: RangeInclusive<i32>) -> Result<usize> {
     check_at_most(lua, 1)?;
     let value = set_integer(lua, 1, setting, range)?;
-    lua.give(value)
+    lua.return_value(value)
 }
 
 fn only_switch(lua: &mut Lua, setting: &Cell<bool>) -> Result<usize> {
     check_at_most(lua, 1)?;
     let is_on = set_choice(lua, setting, SWITCH)?;
-    lua.give(is_on)
+    lua.return_value(is_on)
 }
 
 fn encode_sparse_array(lua: &mut Lua, settings: &Settings) -> Result<usize> {
@@ -152,7 +152,7 @@ fn encode_invalid_numbers(lua: &mut Lua, settings: &Settings) -> Result<usize> {
     use InvalidNumbers::{Null, Refused, Written};
     check_at_most(lua, 1)?;
     match set_choice(lua, &settings.encode_invalid, &[("off", Refused), ("on", Written), ("null", Null)])? {
-        Null => lua.give_bytes(b"null"),
-        choice => lua.give(choice == Written),
+        Null => lua.return_bytes(b"null"),
+        choice => lua.return_value(choice == Written),
     }
 }
