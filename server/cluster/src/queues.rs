@@ -7,7 +7,7 @@
 
 use cluster_bus::wire::{MessageType, SHARED_HEADER, raw_type};
 use config::Config;
-use os::work_memory::{BUS, Charge};
+use os::work_memory::{BUS, MemoryCharge};
 use std::sync::{Arc, Weak};
 use store::Dataset;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -32,13 +32,13 @@ pub(crate) struct OutgoingMessage {
     /// The frame, minus the bytes in `steady`.
     own: Arc<[u8]>,
     steady: Option<Arc<SharedHeader>>,
-    _memory: Charge,
+    _memory: MemoryCharge,
 }
 
 /// The [`SHARED_HEADER`] bytes that consecutive Pub/Sub messages share. They make up most of a small message.
 struct SharedHeader {
     bytes: Box<[u8]>,
-    _memory: Charge,
+    _memory: MemoryCharge,
 }
 
 impl OutgoingMessage {
@@ -87,7 +87,7 @@ impl HeaderDeduplicator {
 /// A message in the queue of a link.
 pub(crate) struct QueuedMessage {
     pub message: Arc<OutgoingMessage>,
-    _place: Charge,
+    _place: MemoryCharge,
 }
 
 impl QueuedMessage {
@@ -102,7 +102,7 @@ impl QueuedMessage {
 pub(crate) struct ReceivedMessage {
     pub frame: Box<[u8]>,
     _room: OwnedSemaphorePermit,
-    _memory: Charge,
+    _memory: MemoryCharge,
 }
 
 /// Limits the total size of one link's [`ReceivedMessage`] messages.

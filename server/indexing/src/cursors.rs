@@ -3,7 +3,7 @@
 use crate::memory_limit::MemoryLimit;
 use crate::question::{SearchTarget, Query};
 use crate::{Result, SearchError, SearchService};
-use os::work_memory::{Charge, QUEUED};
+use os::work_memory::{MemoryCharge, QUEUED};
 use os::{clock, random};
 use parking_lot::Mutex;
 use protocol::ArgVec;
@@ -41,7 +41,7 @@ pub struct Cursor {
     max_idle_ms: u64,
     /// When the cursor was last used, on the steady clock.
     used_ms: i64,
-    memory: Charge,
+    memory: MemoryCharge,
 }
 
 /// The matching documents whose rows have not been loaded yet.

@@ -1,6 +1,6 @@
 //! A buffer of commands that arrive in pieces, from a socket or from the write log.
 
-use os::work_memory::{Charge, QUEUED};
+use os::work_memory::{MemoryCharge, QUEUED};
 use protocol::request::{Limits, RequestParser, ParseStep};
 use protocol::{Argv, ReplyError};
 use std::io::{self, Read};
@@ -17,7 +17,7 @@ pub(crate) struct CommandBuffer {
     progress: RequestParser,
     /// `progress` still describes the previous command, and must be reset.
     is_taken: bool,
-    charge: Charge,
+    charge: MemoryCharge,
 }
 
 impl Default for CommandBuffer {

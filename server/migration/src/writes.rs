@@ -3,7 +3,7 @@
 
 use crate::job::Failure;
 use crate::stream::CommandBuffer;
-use os::work_memory::{Charge, QUEUED};
+use os::work_memory::{MemoryCharge, QUEUED};
 use persistence::aof::wrapped::WrappedCommand;
 use protocol::number::parse_u64;
 use protocol::{Argv, SLOT_COUNT, Slot};
@@ -27,7 +27,7 @@ pub(crate) struct PendingWrites<'l> {
     offsets: Box<[u64]>,
     queue: VecDeque<WriteBatch>,
     /// Memory accounting for `queue`.
-    charge: Charge,
+    charge: MemoryCharge,
 }
 
 /// Whole commands for one database.

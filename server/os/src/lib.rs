@@ -53,7 +53,7 @@ pub use files::{
     temporary_full_sync, temporary_received,
 };
 pub use http_listeners::{HttpEvent, HttpListeners};
-pub use listen::{Accepted, AcceptedStream, Listeners, bind_address, bind_each};
+pub use listen::{AcceptedConnection, AcceptedStream, Listeners, bind_address, bind_each};
 pub use memory_limit::{check_maxmemory, explain_percentage};
 pub use platform::MULTIPLEXING_API;
 pub use shrink::Shrink;

@@ -18,11 +18,11 @@ const NOWHERE: &str = "Configured to not listen anywhere, exiting.";
 /// The listening sockets for clients. The acceptor thread polls them, and other threads can change them.
 pub struct Listeners {
     pub registry: Registry,
-    open: Mutex<Open>,
+    open: Mutex<OpenSockets>,
 }
 
 #[derive(Default)]
-struct Open {
+struct OpenSockets {
     tcp: Vec<TcpPort>,
     unix: Option<UnixListener>,
     /// The next token. Tokens are never used again, because an event may arrive after its socket was closed.
@@ -36,7 +36,7 @@ struct TcpPort {
 }
 
 /// A connection that was accepted.
-pub struct Accepted {
+pub struct AcceptedConnection {
     pub stream: AcceptedStream,
     /// The address of the client.
     pub peer: String,
@@ -136,13 +136,13 @@ impl Listeners {
     }
 
     /// Accepts the next connection. `unixsocket` is the path of the Unix socket.
-    pub fn accept(&self, token: Token, unixsocket: &str) -> io::Result<Accepted> {
+    pub fn accept(&self, token: Token, unixsocket: &str) -> io::Result<AcceptedConnection> {
         let open = self.open.lock();
         if let Some(unix) = open.unix.as_ref().filter(|_| token == UNIX) {
             let name = format!("{unixsocket}:0");
             let (stream, _) = unix.accept()?;
             let stream = AcceptedStream::Plain(Socket::Unix(stream));
-            return Ok(Accepted { stream, peer: name.clone(), local: name, ip: None });
+            return Ok(AcceptedConnection { stream, peer: name.clone(), local: name, ip: None });
         }
         let port = open.tcp.iter().find(|port| port.token == token).ok_or(io::ErrorKind::WouldBlock)?;
         let (stream, peer) = port.listener.accept()?;
@@ -151,7 +151,7 @@ impl Listeners {
             true => AcceptedStream::Tls(stream),
             false => AcceptedStream::Plain(Socket::Tcp(stream)),
         };
-        Ok(Accepted { stream, peer: peer.to_string(), local, ip: Some(peer.ip()) })
+        Ok(AcceptedConnection { stream, peer: peer.to_string(), local, ip: Some(peer.ip()) })
     }
 }
 

@@ -35,7 +35,7 @@ pub fn adjust(settings: &Settings, is_replica: bool) -> io::Result<()> {
 }
 
 /// Makes this process the first that the kernel kills. This needs no privilege.
-pub fn volunteer() -> io::Result<()> {
+pub fn set_max_score() -> io::Result<()> {
     OOM_SCORE.write(&format!("{}\n", RANGE.end()))
 }
 

@@ -6,43 +6,43 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::OnceLock;
 
 /// The service manager, once [`detect`] has run.
-static MANAGER: OnceLock<Manager> = OnceLock::new();
+static MANAGER: OnceLock<ServiceManager> = OnceLock::new();
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr)]
 #[strum(const_into_str, serialize_all = "kebab-case")]
-pub enum Manager {
+pub enum ServiceManager {
     #[strum(serialize = "no")]
     None,
     Upstart,
     Systemd,
 }
 
-pub fn manager() -> Manager {
-    *MANAGER.get().unwrap_or(&Manager::None)
+pub fn manager() -> ServiceManager {
+    *MANAGER.get().unwrap_or(&ServiceManager::None)
 }
 
 /// Detects the service manager from the `supervised` directive and the environment.
-pub fn detect(parameter: &str) -> Manager {
+pub fn detect(parameter: &str) -> ServiceManager {
     let has = |name: &str| std::env::var_os(name).is_some();
     let found = match parameter {
-        "upstart" | "auto" if has("UPSTART_JOB") => Manager::Upstart,
-        "systemd" | "auto" if has("NOTIFY_SOCKET") => Manager::Systemd,
+        "upstart" | "auto" if has("UPSTART_JOB") => ServiceManager::Upstart,
+        "systemd" | "auto" if has("NOTIFY_SOCKET") => ServiceManager::Systemd,
         "upstart" => {
             log::warning("Upstart supervision requested, but UPSTART_JOB not found!");
-            Manager::None
+            ServiceManager::None
         }
         "systemd" => {
             log::warning("systemd supervision requested or auto-detected, but Redis is not under systemd.");
-            Manager::None
+            ServiceManager::None
         }
-        _ => Manager::None,
+        _ => ServiceManager::None,
     };
     *MANAGER.get_or_init(|| found)
 }
 
 /// Informs systemd that the process is loading, and logs a hint about timeouts.
 pub fn begin() {
-    if manager() == Manager::Systemd {
+    if manager() == ServiceManager::Systemd {
         notify("STATUS=Redis is loading...\n");
         log::notice(
             "Supervised by systemd. TimeoutStartSec must cover loading the data, and TimeoutStopSec must \
@@ -53,7 +53,7 @@ pub fn begin() {
 
 /// Sends a line such as `READY=1` to systemd, if it supervises the process.
 pub fn notify(state: &str) {
-    if manager() == Manager::Systemd
+    if manager() == ServiceManager::Systemd
         && let Err(error) = send(state)
     {
         log::warning(&format!("systemd supervision error: sd_notify: {error}"));

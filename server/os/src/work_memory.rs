@@ -36,13 +36,13 @@ impl Account {
     }
 
     /// Adds `bytes` until the returned guard is dropped.
-    pub fn charge(&'static self, bytes: usize) -> Charge {
+    pub fn charge(&'static self, bytes: usize) -> MemoryCharge {
         self.add(bytes as i64);
-        Charge { account: self, bytes }
+        MemoryCharge { account: self, bytes }
     }
 
     /// Like [`Account::charge`], for allocations of these sizes, which the allocator rounds.
-    pub fn charge_blocks(&'static self, sizes: impl IntoIterator<Item = usize>) -> Charge {
+    pub fn charge_blocks(&'static self, sizes: impl IntoIterator<Item = usize>) -> MemoryCharge {
         self.charge(sizes.into_iter().map(keyspace::types::counted).sum())
     }
 
@@ -55,12 +55,12 @@ impl Account {
 }
 
 /// A guard that counts bytes in an [`Account`] until it is dropped.
-pub struct Charge {
+pub struct MemoryCharge {
     account: &'static Account,
     bytes: usize,
 }
 
-impl Charge {
+impl MemoryCharge {
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -74,13 +74,13 @@ impl Charge {
     }
 }
 
-impl Clone for Charge {
-    fn clone(&self) -> Charge {
+impl Clone for MemoryCharge {
+    fn clone(&self) -> MemoryCharge {
         self.account.charge(self.bytes)
     }
 }
 
-impl Drop for Charge {
+impl Drop for MemoryCharge {
     fn drop(&mut self) {
         self.set(0);
     }

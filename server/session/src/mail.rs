@@ -6,7 +6,7 @@ use crate::subscriptions::SubscriptionKind;
 use crate::uncommitted::Ticket;
 use crate::{Conn, Session};
 use keyspace::SharedObject;
-use os::work_memory::{Charge, QUEUED};
+use os::work_memory::{MemoryCharge, QUEUED};
 use protocol::Resp;
 use std::sync::{Arc, Weak};
 
@@ -106,7 +106,7 @@ pub struct Delivery {
     pub message: SharedObject,
     /// Excludes a queued server-generated event from `maxmemory`, because evicting keys for it would cause more events.
     /// Zero for other messages.
-    pub charge: Charge,
+    pub charge: MemoryCharge,
     /// The writes that must be committed before the message is sent.
     pub ticket: Ticket,
 }
@@ -156,7 +156,7 @@ pub struct Invalidation {
     /// For BCAST, the individual keys, for ACL filtering: the client never read them, so it may lack permission.
     pub unread: Option<Arc<Vec<Arc<[u8]>>>>,
     pub receipts: Receipts,
-    _charge: Charge,
+    _charge: MemoryCharge,
 }
 
 impl Invalidation {

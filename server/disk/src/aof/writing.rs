@@ -5,7 +5,7 @@ use super::{Aof, aof_names};
 use config::{AppendFsync, Settings, strerror};
 use keyspace::compression::DictionaryContent;
 use keyspace::types::counted;
-use os::work_memory::{Charge, QUEUED};
+use os::work_memory::{MemoryCharge, QUEUED};
 use os::{clock, log};
 use persistence::aof::{AofWriter, SyncOutcome, commands};
 use persistence::storage;
@@ -58,7 +58,7 @@ pub(super) struct OpenAof {
     /// Bytes that were read from the log, but not written yet.
     pub(super) pending: Vec<u8>,
     /// Memory accounting for `pending`. As in Redis, this buffer does not count toward `maxmemory`.
-    pending_memory: Charge,
+    pending_memory: MemoryCharge,
     /// Whether `pending` ends at the end of a command.
     is_pending_whole: bool,
     /// Whether the file ends at the end of a command.

@@ -11,7 +11,7 @@ use keyspace::types::counted;
 use keyspace::types::string::PatchedString;
 use keyspace::{Change, Entry, FlushedSlot, Keyspace, Object, SharedObject, SlotSaver, ValueRef};
 use os::memory;
-use os::work_memory::{Charge, SHARED_WITH_SNAPSHOT, SNAPSHOT, UNMEASURED};
+use os::work_memory::{MemoryCharge, SHARED_WITH_SNAPSHOT, SNAPSHOT, UNMEASURED};
 use parking_lot::Mutex;
 use persistence::pieces::StreamingBuffer;
 use protocol::Slot;
@@ -53,7 +53,7 @@ pub(super) struct KeyCollector {
     keys: AtomicUsize,
     /// The memory that per-slot bookkeeping has added to [`SNAPSHOT`].
     bookkeeping_bytes: AtomicI64,
-    _write_buffers: Charge,
+    _write_buffers: MemoryCharge,
 }
 
 #[derive(Default)]
@@ -69,7 +69,7 @@ enum Chunk {
     Large(Arc<LargeValue>),
 }
 
-type FlushedSlotEntry = Mutex<(FlushedSlot, Charge)>;
+type FlushedSlotEntry = Mutex<(FlushedSlot, MemoryCharge)>;
 
 /// Keys of one database with small values.
 struct SmallValues {
@@ -80,7 +80,7 @@ struct SmallValues {
     /// the allocator's pages, and compressed strings would grow when encoded.
     copies: Vec<Entry>,
     copied_bytes: usize,
-    charge: Charge,
+    charge: MemoryCharge,
 }
 
 impl SmallValues {
@@ -113,7 +113,7 @@ struct LargeValue {
     /// An estimate of the memory of `object`.
     whole_bytes: usize,
     /// This value's contributions to [`SNAPSHOT`] and [`SHARED_WITH_SNAPSHOT`].
-    charges: Mutex<(Charge, Charge)>,
+    charges: Mutex<(MemoryCharge, MemoryCharge)>,
 }
 
 impl LargeValue {

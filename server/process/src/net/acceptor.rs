@@ -5,7 +5,7 @@ use super::handshakes::{ConnAddresses, Handshakes};
 use config::strerror;
 use mio::{Events, Poll, Registry, Token};
 use node::Server;
-use os::{Accepted, AcceptedStream, Socket, clock, seconds_left};
+use os::{AcceptedConnection, AcceptedStream, Socket, clock, seconds_left};
 use session::{Conn, Mail, Session};
 use std::io::{self, Write};
 use std::os::fd::{AsFd, AsRawFd};
@@ -74,8 +74,8 @@ impl Acceptor<'_> {
         }
     }
 
-    fn open(&mut self, registry: &Registry, accepted: Accepted) {
-        let Accepted { stream, peer, local, ip } = accepted;
+    fn open(&mut self, registry: &Registry, accepted: AcceptedConnection) {
+        let AcceptedConnection { stream, peer, local, ip } = accepted;
         let ends = ConnAddresses { peer, local, ip };
         match stream {
             AcceptedStream::Plain(socket) => self.hand_over(socket, ends),

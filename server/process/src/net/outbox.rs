@@ -20,7 +20,7 @@ use commands::{ServerConditions, Replies};
 use config::AppendFsync;
 use keyspace::types::counted;
 use os::clock;
-use os::work_memory::{Charge, QUEUED};
+use os::work_memory::{MemoryCharge, QUEUED};
 use session::{
     Conn, Output, REPLIES_BYTES, SMALL_REPLIES_BYTES, Session, SessionFlags, SharedString, Ticket, Wait,
     has_memory_limit,
@@ -86,7 +86,7 @@ pub(super) struct Outbox {
     /// New replies for the client being served. Empty between clients.
     pub replies: Replies,
     /// Accounts for the extra capacity that a long reply left in `replies`, so that it causes no key eviction.
-    pub spare: Charge,
+    pub spare: MemoryCharge,
     /// The number of new reply bytes already moved to the connection: everything through the last large string.
     string_bytes: usize,
     pub phase: Phase,

@@ -99,7 +99,7 @@ fn check_sentinel_file(file: Option<&Path>) -> io::Result<()> {
 
 /// Daemonizes unless there is a service manager, and sets up crash reports and huge pages.
 fn become_service(settings: &Settings) -> io::Result<()> {
-    let is_supervised = supervised::detect(&settings.supervised) != supervised::Manager::None;
+    let is_supervised = supervised::detect(&settings.supervised) != supervised::ServiceManager::None;
     if settings.daemonize && !is_supervised {
         daemon::detach().map_err(failed("Can't daemonize"))?;
     }

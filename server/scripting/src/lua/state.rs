@@ -9,7 +9,7 @@ use crate::engine::{Code, Host, Job, RunResult, Verdict};
 use crate::libraries::FunctionSpec;
 use config::Identity;
 use lua::{Error, Lua, Result, Root, Str, StringHash, Table, Value, extensions};
-use os::work_memory::{Charge, LUA};
+use os::work_memory::{MemoryCharge, LUA};
 use os::{clock, identity, random};
 use protocol::{ArgVec, Argv};
 use std::cell::{Cell, RefCell};
@@ -98,7 +98,7 @@ pub(super) struct Shared {
     pub loading: RefCell<Option<Loading>>,
     /// The script has ended, and its garbage is being collected.
     is_tidying: Cell<bool>,
-    memory: RefCell<Charge>,
+    memory: RefCell<MemoryCharge>,
 }
 
 impl Shared {

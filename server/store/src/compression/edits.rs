@@ -8,7 +8,7 @@ use keyspace::compression::convert_key;
 use keyspace::table::Item;
 use keyspace::{Entry, EntryMut};
 use os::clock;
-use os::work_memory::{Charge, QUEUED};
+use os::work_memory::{MemoryCharge, QUEUED};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 
@@ -31,7 +31,7 @@ struct Edited {
     db: usize,
     key: Box<[u8]>,
     due_ms: i64,
-    charge: Charge,
+    charge: MemoryCharge,
 }
 
 impl EditedStrings {

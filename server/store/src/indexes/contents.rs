@@ -7,7 +7,7 @@ use super::journal::Journal;
 use super::queue::{Key, Queue, Size};
 use arc_swap::ArcSwap;
 use foldhash::HashSet;
-use os::work_memory::{Charge, QUEUED};
+use os::work_memory::{MemoryCharge, QUEUED};
 use parking_lot::{Mutex, MutexGuard};
 use search::{Definition, Document, Index, MergeScheduler};
 use std::sync::Arc;
@@ -59,7 +59,7 @@ pub struct IndexContents {
 struct Readers {
     /// The [`Index::released_bytes`] and the size of each snapshot.
     snapshots: Vec<(u64, usize)>,
-    kept: Charge,
+    kept: MemoryCharge,
 }
 
 impl Readers {

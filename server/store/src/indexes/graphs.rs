@@ -3,14 +3,14 @@
 use super::Indexes;
 use crate::Dataset;
 use os::memory;
-use os::work_memory::{Charge, QUEUED};
+use os::work_memory::{MemoryCharge, QUEUED};
 use std::io;
 use std::sync::Arc;
 
 /// The graphs from a loaded file, kept until the indexes have scanned its keys.
 pub(super) struct LoadedGraphs {
     parts: Vec<Vec<u8>>,
-    _charge: Charge,
+    _charge: MemoryCharge,
 }
 
 impl Indexes {

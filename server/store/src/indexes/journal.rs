@@ -2,7 +2,7 @@
 
 use foldhash::HashSet;
 use keyspace::hash::hash;
-use os::work_memory::{Charge, QUEUED};
+use os::work_memory::{MemoryCharge, QUEUED};
 use parking_lot::Mutex;
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -18,7 +18,7 @@ struct Entries {
     hashes: VecDeque<u64>,
     /// The number of all entries so far.
     count: u64,
-    memory: Charge,
+    memory: MemoryCharge,
 }
 
 impl Default for Journal {

@@ -4,7 +4,7 @@ use super::cost::ChargedUser;
 use super::stale::StaleKeys;
 use foldhash::HashMap;
 use os::Shrink;
-use os::work_memory::{Account, Charge, QUEUED};
+use os::work_memory::{Account, MemoryCharge, QUEUED};
 use protocol::Slot;
 use search::Document;
 use std::collections::{BTreeSet, VecDeque};
@@ -62,9 +62,9 @@ pub(crate) struct Queue {
     pending_capacity: usize,
     size: Size,
     /// The memory of deleted keys in [`QUEUED`], and the part of it in [`GARBAGE`]. Evicting more keys would not free it sooner.
-    deleted: Charge,
-    garbage: Charge,
-    growth: Charge,
+    deleted: MemoryCharge,
+    garbage: MemoryCharge,
+    growth: MemoryCharge,
     stale: StaleKeys,
     /// The large documents that were applied last, with their [`Document::growth_bytes`].
     recent: VecDeque<(Key, usize)>,

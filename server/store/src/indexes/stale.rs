@@ -4,7 +4,7 @@
 use super::queue::{Key, memory_bytes_of};
 use foldhash::HashMap;
 use os::Shrink;
-use os::work_memory::{Charge, QUEUED};
+use os::work_memory::{MemoryCharge, QUEUED};
 use protocol::Slot;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -27,7 +27,7 @@ pub(super) struct StaleKeys {
     numbers: HashMap<Key, u64>,
     by_slot: BTreeMap<(Slot, u64), Key>,
     key_bytes: usize,
-    memory: Charge,
+    memory: MemoryCharge,
 }
 
 impl Default for StaleKeys {

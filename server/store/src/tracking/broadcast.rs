@@ -3,7 +3,7 @@
 
 use super::{Tracking, array};
 use keyspace::types::counted;
-use os::work_memory::{Charge, QUEUED};
+use os::work_memory::{MemoryCharge, QUEUED};
 use parking_lot::{Mutex, RwLock};
 use session::{Invalidation, Mail, Mailboxes, Receipt, Receipts, Session, TrackingOptions};
 use std::cell::Cell;
@@ -50,7 +50,7 @@ struct PendingBroadcast {
     /// The changed keys, each with its writer's client ID if only that client changed it.
     keys: BTreeMap<Arc<[u8]>, Option<u64>>,
     receipts: Vec<Arc<Receipt>>,
-    charge: Charge,
+    charge: MemoryCharge,
 }
 
 impl Default for PendingBroadcast {

@@ -89,7 +89,7 @@ impl MemoryWatchdog {
         /// The check may always allocate this much, so that small datasets can be checked on a full machine.
         const NOTICEABLE_BYTES: u64 = 16 << 20;
         // Without `/proc`, the check runs unprotected.
-        let _ = os::oom::volunteer();
+        let _ = os::oom::set_max_score();
         let (running, ended) = channel();
         let before_bytes = os::memory::used_bytes();
         let look = move || {
