@@ -1,6 +1,6 @@
 //! Incremental write-back of snapshot files. Without it, the final sync would flush the whole file and delay AOF syncs.
 
-use platform::server::give_up_pages;
+use platform::server::drop_cached_pages;
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::AsFd;
@@ -11,7 +11,7 @@ const STEP_BYTES: i64 = 1 << 20;
 /// milliseconds.
 pub(crate) fn drop_cache(file: &File, mut between_steps: impl FnMut()) {
     for step in 0..file.metadata().map_or(0, |metadata| metadata.len()) as i64 / STEP_BYTES {
-        give_up_pages(file, step * STEP_BYTES, STEP_BYTES);
+        drop_cached_pages(file, step * STEP_BYTES, STEP_BYTES);
         between_steps();
     }
 }
@@ -34,7 +34,7 @@ impl<F: Write + AsFd> Write for WriteBack<F> {
         let len = self.file.write(bytes)?;
         self.written_bytes += len as i64;
         while self.is_on && self.written_bytes - self.sent_bytes >= STEP_BYTES {
-            give_up_pages(&self.file, self.sent_bytes, STEP_BYTES);
+            drop_cached_pages(&self.file, self.sent_bytes, STEP_BYTES);
             self.sent_bytes += STEP_BYTES;
         }
         Ok(len)

@@ -9,7 +9,7 @@
 
 mod spares;
 
-pub use platform::Resident;
+pub use platform::ResidentMemory;
 pub use platform::server::resident;
 pub use spares::{keep_spare_blocks, recycling};
 

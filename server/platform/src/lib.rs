@@ -22,7 +22,7 @@ pub const MULTIPLEXING_API: &str = if cfg!(target_os = "linux") { "epoll" } else
 
 /// The physical memory in use.
 #[derive(Clone, Copy, Default)]
-pub struct Resident {
+pub struct ResidentMemory {
     pub total_bytes: u64,
     /// The part that is not file-backed: the allocator's memory and the thread stacks.
     pub anonymous_bytes: u64,

@@ -178,7 +178,7 @@ impl Usage {
         let links = server.cluster.as_ref().map_or(0, |cluster| cluster.links_bytes());
         let snapshot = SNAPSHOT.bytes();
         let overhead = (startup + log + clients + links + snapshot).min(used);
-        let memory::Resident { total_bytes: resident, anonymous_bytes: allocator_resident } =
+        let memory::ResidentMemory { total_bytes: resident, anonymous_bytes: allocator_resident } =
             memory::resident();
         Usage {
             used,

@@ -1,7 +1,7 @@
 //! Memory, clocks and sockets of a node on Linux.
 
 use crate::kernel_file::MEMORY_INFO;
-use crate::{Remap, Resident};
+use crate::{Remap, ResidentMemory};
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use nix::sys::resource::UsageWho;
 use nix::unistd::{SysconfVar, sysconf};
@@ -39,7 +39,7 @@ pub fn total_memory_bytes() -> Option<u64> {
 }
 
 /// Returns the physical memory in use, or zeros if `/proc` cannot be read.
-pub fn resident() -> Resident {
+pub fn resident() -> ResidentMemory {
     // The file stays open, which saves system calls for each INFO.
     static STATM: LazyLock<Option<File>> = LazyLock::new(|| File::open("/proc/self/statm").ok());
     let mut line = [0; 128];
@@ -49,11 +49,11 @@ pub fn resident() -> Resident {
     let mut next_bytes = || pages.next().and_then(|pages| pages.parse().ok()).unwrap_or(0) * page_bytes;
     let total_bytes = next_bytes();
     let file_bytes = next_bytes();
-    Resident { total_bytes, anonymous_bytes: total_bytes.saturating_sub(file_bytes) }
+    ResidentMemory { total_bytes, anonymous_bytes: total_bytes.saturating_sub(file_bytes) }
 }
 
 /// Drops the clean cached pages in a range of a file, and starts writing the others without waiting for them.
-pub fn give_up_pages(file: impl AsFd, offset: i64, len: i64) {
+pub fn drop_cached_pages(file: impl AsFd, offset: i64, len: i64) {
     // Write errors are reported by the next fsync.
     let _ = posix_fadvise(file, offset, len, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
 }

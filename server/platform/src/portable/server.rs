@@ -1,6 +1,6 @@
 //! Memory, clocks and sockets of a node, without Linux-only calls. `linux/server.rs` documents the interface.
 
-use crate::{Remap, Resident};
+use crate::{Remap, ResidentMemory};
 use nix::sys::resource::UsageWho;
 use rustix::time::ClockId;
 use std::io;
@@ -30,14 +30,14 @@ pub fn total_memory_bytes() -> Option<u64> {
 }
 
 /// Counts mapped files as anonymous memory, because only the sum is available.
-pub fn resident() -> Resident {
+pub fn resident() -> ResidentMemory {
     // Avoid `sysinfo`, which would list all processes on every call.
     let total_bytes = memory_stats::memory_stats().map_or(0, |stats| stats.physical_mem as u64);
-    Resident { total_bytes, anonymous_bytes: total_bytes }
+    ResidentMemory { total_bytes, anonymous_bytes: total_bytes }
 }
 
 /// Does nothing, and leaves writeback to the kernel. The final fsync writes any remaining pages.
-pub fn give_up_pages(_file: impl AsFd, _offset: i64, _len: i64) {}
+pub fn drop_cached_pages(_file: impl AsFd, _offset: i64, _len: i64) {}
 
 /// Does nothing, so the end of the stream follows in a separate packet.
 pub fn cork(_socket: &impl AsFd) {}
