@@ -289,17 +289,17 @@ mod queues {
 
 mod scripts {
     use command_table::{Flags, table};
-    use scripting::Reach::{self, DeclaredKeys, Everything, NamedKeys};
+    use scripting::KeyReach::{self, DeclaredKeys, Everything, NamedKeys};
     use scripting::{LibrarySet, Retention, Scripts, UNBOUNDED};
 
-    fn reach(code: &str) -> Reach {
+    fn reach(code: &str) -> KeyReach {
         super::register();
         let script = Scripts::default().load(code.as_bytes(), Retention::Pinned);
         script.unwrap_or_else(|error| panic!("{code}: {}", error.escape_ascii())).reach()
     }
 
     /// Each line is a script.
-    fn assert_reach(expected: Reach, scripts: &str) {
+    fn assert_reach(expected: KeyReach, scripts: &str) {
         let wrong = Vec::from_iter(scripts.lines().map(str::trim).filter(|code| reach(code) != expected));
         assert!(wrong.is_empty(), "{wrong:#?}");
     }

@@ -1,7 +1,7 @@
 //! The script cache: scripts by SHA1, shared by all threads. Each thread compiles them for itself.
 
 use crate::flags::{self, ScriptFlags};
-use crate::{Reach, names_search_command};
+use crate::{KeyReach, names_search_command};
 use foldhash::HashMap;
 use parking_lot::RwLock;
 use sha1::{Digest, Sha1};
@@ -57,7 +57,7 @@ pub struct Script {
     /// See [`names_search_command`].
     pub may_search: bool,
     /// The keys that the script can access. Set when it is first compiled.
-    pub(crate) reach: OnceLock<Reach>,
+    pub(crate) reach: OnceLock<KeyReach>,
     /// A logical timestamp for LRU eviction, or 0 if the script was never evictable.
     last_use: AtomicU64,
 }
@@ -71,8 +71,8 @@ impl Script {
     }
 
     #[inline]
-    pub fn reach(&self) -> Reach {
-        self.reach.get().copied().unwrap_or(Reach::Everything)
+    pub fn reach(&self) -> KeyReach {
+        self.reach.get().copied().unwrap_or(KeyReach::Everything)
     }
 
     pub fn code(&self) -> &[u8] {

@@ -16,7 +16,7 @@ pub enum RunResult {
     /// The script failed. `text` has no leading `-`. If `counted` is set, the error statistics already include the
     /// error.
     Failed { text: Vec<u8>, counted: bool },
-    /// The host ended the run ([`Verdict::Abort`]) while the script was at this `chunk:line`.
+    /// The host ended the run ([`TickResult::Abort`]) while the script was at this `chunk:line`.
     Aborted { at: Option<String> },
 }
 
@@ -52,7 +52,7 @@ pub struct LoadedCode {
 
 /// Whether a script may continue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Verdict {
+pub enum TickResult {
     Continue,
     Abort,
 }
@@ -75,7 +75,7 @@ pub trait Host {
     fn reply(&self) -> &[u8];
     fn forget_reply(&mut self);
     /// Called at least about once per millisecond while a script runs.
-    fn tick(&mut self) -> Verdict;
+    fn tick(&mut self) -> TickResult;
     /// Serves other clients if the script is slow. Called instead of `tick` while a finished script's garbage is
     /// collected.
     fn serve_others(&mut self);

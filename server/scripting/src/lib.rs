@@ -22,7 +22,7 @@ mod lua;
 pub use cache::{Retention, Script, Sha};
 pub use flags::{ScriptFlags, flags_of_script};
 pub use libraries::{LIBRARY_LOAD_TIMEOUT_MS, Library, LibrarySet};
-pub use lua::reach::{Reach, UNBOUNDED, names_search_command};
+pub use lua::reach::{KeyReach, UNBOUNDED, names_search_command};
 
 use cache::ScriptCache;
 use libraries::Libraries;
@@ -33,8 +33,8 @@ use std::sync::Arc;
 pub struct Scripts {
     pub cache: ScriptCache,
     pub libraries: Libraries,
-    cjson_of_scripts: lua::cjson::CommonSettings,
-    cjson_of_functions: lua::cjson::CommonSettings,
+    cjson_of_scripts: lua::cjson::SharedCjsonSettings,
+    cjson_of_functions: lua::cjson::SharedCjsonSettings,
 }
 
 impl Scripts {

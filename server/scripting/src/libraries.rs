@@ -1,7 +1,7 @@
 //! Function libraries and the functions that they register.
 
 use crate::flags::{self, ScriptFlags};
-use crate::{Reach, Scripts, engine, names_search_command};
+use crate::{KeyReach, Scripts, engine, names_search_command};
 use foldhash::HashMap;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ pub struct FunctionSpec {
     pub name: Vec<u8>,
     pub description: Option<Vec<u8>>,
     pub flags: ScriptFlags,
-    pub reach: Reach,
+    pub reach: KeyReach,
 }
 
 pub struct Library {

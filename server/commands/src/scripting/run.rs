@@ -8,8 +8,8 @@ use acl::Context;
 use command_table::{Command, DbSlot, Flags, SlotTarget, collect_slots, table};
 use os::{clock, identity, log};
 use protocol::{Argv, ErrorKind, Reply, ReplyError, Resp, Slot};
-use scripting::engine::{self, CallResult, Code, Host, Job, RunResult, Verdict};
-use scripting::{Reach, ScriptFlags, UNBOUNDED};
+use scripting::engine::{self, CallResult, Code, Host, Job, RunResult, TickResult};
+use scripting::{KeyReach, ScriptFlags, UNBOUNDED};
 use session::{Debugger, ExclusiveAccess, SessionFlags};
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ const OTHER_SLOT: CallResult =
 pub(super) struct ScriptCall<'a> {
     pub code: Code<'a>,
     pub flags: ScriptFlags,
-    pub reach: Reach,
+    pub reach: KeyReach,
     /// True for EVAL_RO, EVALSHA_RO and FCALL_RO.
     pub read_only: bool,
     pub argv: Argv<'a>,
@@ -114,11 +114,11 @@ fn must_run_alone(cx: &Cx<'_>, task: &ScriptCall<'_>) -> bool {
     match task.reach {
         // The user of a debugger can run any command.
         _ if cx.session.debugger().is_some() => true,
-        Reach::Everything => true,
+        KeyReach::Everything => true,
         // This needs a key: other clients detect a slow script through the slot locks that it holds.
-        Reach::DeclaredKeys if !task.keys.is_empty() => false,
-        Reach::NamedKeys if is_confined_to_slot(cx, task) => false,
-        Reach::DeclaredKeys | Reach::NamedKeys => {
+        KeyReach::DeclaredKeys if !task.keys.is_empty() => false,
+        KeyReach::NamedKeys if is_confined_to_slot(cx, task) => false,
+        KeyReach::DeclaredKeys | KeyReach::NamedKeys => {
             let has_other_threads = cx.server.gate.threads() > 1;
             // With several threads, this is counted when the script gets exclusive access.
             cx.stats.exclusive_needs.add(u64::from(!has_other_threads));
@@ -502,7 +502,7 @@ impl Host for ScriptRun<'_, '_> {
         // The interpreter counts only its own work, so the time is also checked after each command.
         let threshold_ms = self.cx.settings.busy_reply_threshold_ms;
         let elapsed = self.cx.timer.mark().duration_since(self.started);
-        if threshold_ms > 0 && elapsed > Duration::from_millis(threshold_ms) && self.tick() == Verdict::Abort
+        if threshold_ms > 0 && elapsed > Duration::from_millis(threshold_ms) && self.tick() == TickResult::Abort
         {
             self.forget_reply();
             return CallResult::Abort;
@@ -522,18 +522,18 @@ impl Host for ScriptRun<'_, '_> {
         self.debugger.as_deref_mut()
     }
 
-    fn tick(&mut self) -> Verdict {
+    fn tick(&mut self) -> TickResult {
         if self.stop_reason.is_some() {
-            return Verdict::Abort;
+            return TickResult::Abort;
         }
         if let (Some(debugger), Some(_)) = (&mut self.debugger, self.task.sandbox) {
             // No other client waits for this script, and SCRIPT KILL does not reach it.
             debugger.stop_if_slow(self.cx.settings.busy_reply_threshold_ms);
             if debugger.is_disconnected() {
                 self.stop_reason = Some(StopReason::Killed);
-                return Verdict::Abort;
+                return TickResult::Abort;
             }
-            return Verdict::Continue;
+            return TickResult::Continue;
         }
         if let Some(debugger) = &mut self.debugger
             && self.cx.server.shutdown.is_asked()
@@ -542,15 +542,15 @@ impl Host for ScriptRun<'_, '_> {
         }
         if self.cx.server.data.busy().is_ending() {
             self.stop_reason = Some(StopReason::Discarded);
-            return Verdict::Abort;
+            return TickResult::Abort;
         }
         self.serve_others();
         if self.slow.as_ref().is_some_and(|slow| slow.is_killed()) {
             log::notice("Lua script killed by user with SCRIPT KILL.");
             self.stop_reason = Some(StopReason::Killed);
-            return Verdict::Abort;
+            return TickResult::Abort;
         }
-        Verdict::Continue
+        TickResult::Continue
     }
 
     fn serve_others(&mut self) {

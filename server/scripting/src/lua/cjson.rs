@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// The settings shared by all threads, as the most recent run left them.
 #[derive(Default)]
-pub(crate) struct CommonSettings {
+pub(crate) struct SharedCjsonSettings {
     settings: Mutex<CjsonSettings>,
     /// The number of changes. It is written while `settings` is locked.
     version: AtomicU64,
 }
 
-impl CommonSettings {
+impl SharedCjsonSettings {
     /// Restores the defaults.
     pub(crate) fn reset(&self) {
         self.store(&CjsonSettings::default());
@@ -27,23 +27,23 @@ impl CommonSettings {
 }
 
 /// The settings of one Lua state.
-pub(crate) struct OwnSettings {
+pub(crate) struct LocalCjsonSettings {
     in_use: Rc<CjsonSettings>,
     /// The common settings as they were last read, and their version.
     known: CjsonSettings,
     version: u64,
 }
 
-impl From<Rc<CjsonSettings>> for OwnSettings {
-    fn from(in_use: Rc<CjsonSettings>) -> OwnSettings {
-        OwnSettings { in_use, known: CjsonSettings::default(), version: 0 }
+impl From<Rc<CjsonSettings>> for LocalCjsonSettings {
+    fn from(in_use: Rc<CjsonSettings>) -> LocalCjsonSettings {
+        LocalCjsonSettings { in_use, known: CjsonSettings::default(), version: 0 }
     }
 }
 
-impl OwnSettings {
+impl LocalCjsonSettings {
     /// Picks up changes to the shared settings. Call this before each run.
     #[inline]
-    pub(crate) fn catch_up(&mut self, common: &CommonSettings) {
+    pub(crate) fn catch_up(&mut self, common: &SharedCjsonSettings) {
         if common.version.load(Relaxed) != self.version {
             let settings = common.settings.lock();
             (self.known, self.version) = (settings.clone(), common.version.load(Relaxed));
@@ -53,7 +53,7 @@ impl OwnSettings {
 
     /// Publishes any changes that the script made. Call this after each run.
     #[inline]
-    pub(crate) fn share_changes(&self, common: &CommonSettings) {
+    pub(crate) fn share_changes(&self, common: &SharedCjsonSettings) {
         if *self.in_use != self.known {
             common.store(&self.in_use);
         }

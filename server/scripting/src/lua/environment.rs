@@ -8,13 +8,13 @@ use std::rc::Rc;
 
 /// Whether a Lua state runs EVAL scripts or library functions.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub(super) enum StateKind {
     Scripts,
     Functions,
 }
 
 /// Adds the Redis globals to a new state, and makes them read-only. Returns the state's cjson settings.
-pub(super) fn open(lua: &mut Lua, shared: &Rc<Shared>, purpose: Purpose) -> Result<Rc<CjsonSettings>> {
+pub(super) fn open(lua: &mut Lua, shared: &Rc<Shared>, purpose: StateKind) -> Result<Rc<CjsonSettings>> {
     let cjson = extensions::open(lua)?;
     let globals = lua.globals();
     let api = redis::library(lua, shared)?;
@@ -24,7 +24,7 @@ pub(super) fn open(lua: &mut Lua, shared: &Rc<Shared>, purpose: Purpose) -> Resu
         lua.return_value(cpu.user + cpu.system)
     })?;
     lua.set_field(globals, "os", os)?;
-    if purpose == Purpose::Scripts {
+    if purpose == StateKind::Scripts {
         lua.register(api, "replicate_commands", |lua| lua.return_value(true))?;
         lua.register(api, "breakpoint", debug::breakpoint)?;
         lua.register(api, "debug", debug::log_values)?;

@@ -1,6 +1,6 @@
 //! Converts between Lua error tables (`{err = …}`) and error replies.
 
-use super::state::Names;
+use super::state::InternedNames;
 use lua::{Error, FrameKind, Lua, Result, Table, Text, Value, View, extensions};
 use std::fmt;
 
@@ -40,7 +40,7 @@ pub(super) fn table(lua: &mut Lua, text: &[u8]) -> Result<Table> {
 }
 
 /// Creates an error table for an error that the statistics include already.
-pub(crate) fn counted_table(lua: &mut Lua, names: &Names, text: &[u8]) -> Result<Table> {
+pub(crate) fn counted_table(lua: &mut Lua, names: &InternedNames, text: &[u8]) -> Result<Table> {
     let table = table(lua, text)?;
     lua.raw_set(table, names.counted, true)?;
     Ok(table)
@@ -86,7 +86,7 @@ pub(super) struct ErrorTable {
 impl ErrorTable {
     /// Converts a raised Lua error, which may run metamethods. Other errors, such as an interruption, are returned as
     /// `Err`.
-    pub(super) fn of(lua: &mut Lua, names: &Names, error: Error) -> Result<ErrorTable> {
+    pub(super) fn of(lua: &mut Lua, names: &InternedNames, error: Error) -> Result<ErrorTable> {
         let Error::Raised(value) = error else { return Err(error) };
         let Some(table) = value.as_table() else {
             return Ok(ErrorTable { text: text_of_plain(lua, value)?, counted: false });
@@ -99,31 +99,31 @@ impl ErrorTable {
 }
 
 /// A chunk name and line number.
-pub(super) struct Place {
+pub(super) struct SourceLocation {
     pub source: Text,
     /// -1 if the function is not written in Lua.
     pub line: i64,
 }
 
-impl Place {
-    fn at(lua: &Lua, level: usize) -> Option<Place> {
-        lua.frame(level).map(|frame| Place { source: frame.source, line: frame.line.map_or(-1, i64::from) })
+impl SourceLocation {
+    fn at(lua: &Lua, level: usize) -> Option<SourceLocation> {
+        lua.frame(level).map(|frame| SourceLocation { source: frame.source, line: frame.line.map_or(-1, i64::from) })
     }
 
     /// Returns the location that Redis reports for an error at this stack level. For a native function such as `error`,
     /// that is its caller.
-    pub(crate) fn of_error(lua: &Lua, level: usize) -> Option<Place> {
+    pub(crate) fn of_error(lua: &Lua, level: usize) -> Option<SourceLocation> {
         let is_native = matches!(lua.frame(level)?.kind, FrameKind::Native);
-        Place::at(lua, level + usize::from(is_native))
+        SourceLocation::at(lua, level + usize::from(is_native))
     }
 
     /// Returns the location of the innermost Lua function.
-    pub(super) fn of_script(lua: &Lua) -> Option<Place> {
-        (0..).map_while(|level| Place::at(lua, level)).find(|place| place.line >= 0)
+    pub(super) fn of_script(lua: &Lua) -> Option<SourceLocation> {
+        (0..).map_while(|level| SourceLocation::at(lua, level)).find(|place| place.line >= 0)
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for SourceLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", String::from_utf8_lossy(shown(&self.source)), self.line)
     }
@@ -140,7 +140,7 @@ pub(super) fn handler(lua: &mut Lua) -> Result<usize> {
             table
         }
     };
-    if let Some(place) = Place::of_error(lua, 1) {
+    if let Some(place) = SourceLocation::of_error(lua, 1) {
         extensions::set_text(lua, error, "source", &*place.source)?;
         lua.set_field(error, "line", place.line as f64)?;
     }

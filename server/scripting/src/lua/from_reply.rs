@@ -1,7 +1,7 @@
 //! Converts the replies of our own commands to Lua values.
 
 use super::errors;
-use super::state::Names;
+use super::state::InternedNames;
 use lua::extensions::{list_for, set_text};
 use lua::{Lua, Result, Str, Value, number};
 use protocol::number::parse_i64;
@@ -9,13 +9,13 @@ use protocol::number::parse_i64;
 /// Converts a reply by the rules of Redis: an integer becomes a number, a null bulk string false, a null nil, a status
 /// a table with `ok`, and so on.
 #[inline]
-pub(super) fn convert(lua: &mut Lua, names: &Names, reply: &[u8]) -> Result<Value> {
+pub(super) fn convert(lua: &mut Lua, names: &InternedNames, reply: &[u8]) -> Result<Value> {
     Reader { lua, names, rest: reply }.value()
 }
 
 struct Reader<'a> {
     lua: &'a mut Lua,
-    names: &'a Names,
+    names: &'a InternedNames,
     rest: &'a [u8],
 }
 

@@ -22,10 +22,10 @@ use crate::Scripts;
 use crate::cache::{Script, Sha};
 use crate::engine::{Code, Host, Job, LoadedCode, RunResult};
 use crate::libraries::{FunctionSpec, Library};
-use environment::Purpose;
+use environment::StateKind;
 use foldhash::HashMap;
 use lua::{Root, Value};
-use reach::Reach;
+use reach::KeyReach;
 use state::State;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -41,33 +41,33 @@ const EVICTED_MIN: usize = 32;
 const KEPT_GARBAGE_BYTES: usize = 512 << 10;
 
 /// The text of an error, without a code.
-type Refusal = Vec<u8>;
+type ErrorText = Vec<u8>;
 
 /// The Lua states of one thread.
 #[derive(Default)]
 pub struct Interpreter {
-    scripts: Option<ForScripts>,
-    functions: Option<ForFunctions>,
+    scripts: Option<ScriptRuntime>,
+    functions: Option<FunctionRuntime>,
     scripts_epoch: u64,
     libraries_epoch: u64,
 }
 
-struct ForScripts {
+struct ScriptRuntime {
     state: State,
     compiled: HashMap<Sha, (Root, Weak<Script>)>,
     /// The size of `compiled` at which evicted scripts are next pruned.
     next_check: usize,
 }
 
-struct ForFunctions {
+struct FunctionRuntime {
     state: State,
     /// By library id and function name.
     compiled: HashMap<u64, HashMap<Vec<u8>, Root>>,
 }
 
-impl ForScripts {
+impl ScriptRuntime {
     /// Returns the function of a script, and compiles it if this state has not done so.
-    fn function(&mut self, script: &Arc<Script>) -> Result<Value, Refusal> {
+    fn function(&mut self, script: &Arc<Script>) -> Result<Value, ErrorText> {
         match self.compiled.get(&script.sha) {
             Some((function, _)) => Ok(function.get()),
             None => self.compile(script),
@@ -75,7 +75,7 @@ impl ForScripts {
     }
 
     #[cold]
-    fn compile(&mut self, script: &Arc<Script>) -> Result<Value, Refusal> {
+    fn compile(&mut self, script: &Arc<Script>) -> Result<Value, ErrorText> {
         if self.compiled.len() >= self.next_check {
             self.compiled.retain(|_, (_, source)| source.strong_count() > 0);
             self.next_check = self.compiled.len() + EVICTED_MIN.max(self.compiled.len() / 8);
@@ -93,8 +93,8 @@ impl ForScripts {
     }
 }
 
-impl ForFunctions {
-    fn compile(&mut self, code: &[u8]) -> Result<Root, Refusal> {
+impl FunctionRuntime {
+    fn compile(&mut self, code: &[u8]) -> Result<Root, ErrorText> {
         self.state.tidy();
         self.state
             .compile(code, b"@user_function")
@@ -106,14 +106,14 @@ impl ForFunctions {
         &mut self,
         library: &Root,
         timeout: Option<Duration>,
-    ) -> Result<Vec<(FunctionSpec, Root)>, Refusal> {
+    ) -> Result<Vec<(FunctionSpec, Root)>, ErrorText> {
         let functions = self.state.load_library(library.get(), timeout);
         functions.map_err(|text| [b"Error registering functions: ", &*text].concat())
     }
 
     /// Returns a library function, first running the library's code if this state has not done so. That cannot be
     /// interrupted, but the same code has already finished within the FUNCTION LOAD timeout.
-    fn function(&mut self, library: &Library, name: &[u8]) -> Result<Value, Refusal> {
+    fn function(&mut self, library: &Library, name: &[u8]) -> Result<Value, ErrorText> {
         if !self.compiled.contains_key(&library.id) {
             let functions = self.compile(library.code()).and_then(|chunk| self.load(&chunk, None))?;
             let by_name = functions.into_iter().map(|(spec, function)| (spec.name, function));
@@ -125,17 +125,17 @@ impl ForFunctions {
 }
 
 impl Interpreter {
-    fn for_scripts(&mut self) -> &mut ForScripts {
-        self.scripts.get_or_insert_with(|| ForScripts {
-            state: State::new(Purpose::Scripts),
+    fn for_scripts(&mut self) -> &mut ScriptRuntime {
+        self.scripts.get_or_insert_with(|| ScriptRuntime {
+            state: State::new(StateKind::Scripts),
             compiled: HashMap::default(),
             next_check: EVICTED_MIN,
         })
     }
 
-    fn for_functions(&mut self) -> &mut ForFunctions {
-        self.functions.get_or_insert_with(|| ForFunctions {
-            state: State::new(Purpose::Functions),
+    fn for_functions(&mut self) -> &mut FunctionRuntime {
+        self.functions.get_or_insert_with(|| FunctionRuntime {
+            state: State::new(StateKind::Functions),
             compiled: HashMap::default(),
         })
     }
@@ -179,16 +179,16 @@ impl Interpreter {
     }
 
     /// Compiles a script, and analyzes which keys it can access. The error has no error code yet.
-    pub(crate) fn compile(&mut self, script: &Arc<Script>) -> Result<(), Refusal> {
+    pub(crate) fn compile(&mut self, script: &Arc<Script>) -> Result<(), ErrorText> {
         let scripts = self.for_scripts();
         let chunk = scripts.function(script)?;
         let proven = scripts.state.reach(chunk, std::iter::empty());
-        script.reach.get_or_init(|| proven.map_or(Reach::Everything, |reach| reach[0]));
+        script.reach.get_or_init(|| proven.map_or(KeyReach::Everything, |reach| reach[0]));
         Ok(())
     }
 
     /// Runs a library's code and returns the functions that it registers.
-    pub fn load(&mut self, code: &[u8], timeout_ms: Option<u64>) -> Result<LoadedCode, Refusal> {
+    pub fn load(&mut self, code: &[u8], timeout_ms: Option<u64>) -> Result<LoadedCode, ErrorText> {
         let loader = self.for_functions();
         let chunk = loader.compile(code)?;
         let mut functions = loader.load(&chunk, timeout_ms.map(Duration::from_millis))?;
@@ -196,7 +196,7 @@ impl Interpreter {
         let proven = loader.state.reach(chunk.get(), functions.iter().map(|(_, function)| function));
         for ((spec, _), reach) in functions.iter_mut().zip(proven.unwrap_or_default()) {
             // A stateful library may have stored a key that an earlier call declared.
-            spec.reach = if keeps_state { reach.max(Reach::NamedKeys) } else { reach };
+            spec.reach = if keeps_state { reach.max(KeyReach::NamedKeys) } else { reach };
         }
         Ok(LoadedCode { functions: functions.into_iter().map(|(spec, _)| spec).collect(), keeps_state })
     }

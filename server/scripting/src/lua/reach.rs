@@ -13,7 +13,7 @@ pub const UNBOUNDED: Flags = Flags::EXCLUSIVE
 
 /// An upper bound on the keys that a script can access.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub enum Reach {
+pub enum KeyReach {
     /// Only the keys passed in KEYS.
     #[default]
     DeclaredKeys,
@@ -23,33 +23,33 @@ pub enum Reach {
     Everything,
 }
 
-impl Reach {
+impl KeyReach {
     /// Whether a script without exclusive access may call a command. This is a safety check, which fails only if the
     /// analysis was wrong.
     ///
     /// Further slots would be locked out of order, which is safe only if no other thread runs commands.
     pub fn allows_call(self, flags: Flags, needs_more_slots: bool, io_threads: usize) -> bool {
-        !flags.intersects(UNBOUNDED) && (!needs_more_slots || self >= Reach::NamedKeys && io_threads == 1)
+        !flags.intersects(UNBOUNDED) && (!needs_more_slots || self >= KeyReach::NamedKeys && io_threads == 1)
     }
 
-    pub(crate) fn of_call(call: &CommandCall<'_>) -> Reach {
+    pub(crate) fn of_call(call: &CommandCall<'_>) -> KeyReach {
         let of_name = |name| match name {
-            Argument::Text(name) => table().find(name).map(|command| Reach::of_command(command, call)),
-            _ => Some(Reach::Everything),
+            Argument::Text(name) => table().find(name).map(|command| KeyReach::of_command(command, call)),
+            _ => Some(KeyReach::Everything),
         };
         call.argument(0).filter_map(of_name).max().unwrap_or_default()
     }
 
-    fn of_command(command: &Command, call: &CommandCall<'_>) -> Reach {
+    fn of_command(command: &Command, call: &CommandCall<'_>) -> KeyReach {
         let spec = command.spec;
         // NOSCRIPT commands count too, because DEBUG can allow them.
         if spec.flags.intersects(UNBOUNDED | Flags::NOSCRIPT) {
-            return Reach::Everything;
+            return KeyReach::Everything;
         }
         let is_proven = spec.finder.is_none() && spec.keys.iter().all(|keys| are_declared(keys, call));
-        let own = if is_proven { Reach::DeclaredKeys } else { Reach::NamedKeys };
+        let own = if is_proven { KeyReach::DeclaredKeys } else { KeyReach::NamedKeys };
         let subcommands = command.subcommands.iter().filter(|sub| can_be(call, 1, sub.spec.name));
-        subcommands.map(|sub| Reach::of_command(sub, call)).fold(own, Reach::max)
+        subcommands.map(|sub| KeyReach::of_command(sub, call)).fold(own, KeyReach::max)
     }
 }
 
@@ -110,10 +110,10 @@ mod tests {
 
     #[test]
     fn a_call_beyond_the_proof_is_not_allowed() {
-        for reach in [Reach::DeclaredKeys, Reach::NamedKeys] {
+        for reach in [KeyReach::DeclaredKeys, KeyReach::NamedKeys] {
             assert!(reach.allows_call(Flags::WRITE, false, 2));
             assert!(!reach.allows_call(Flags::WRITE, true, 2));
-            assert_eq!(reach.allows_call(Flags::WRITE, true, 1), reach == Reach::NamedKeys);
+            assert_eq!(reach.allows_call(Flags::WRITE, true, 1), reach == KeyReach::NamedKeys);
             assert!(UNBOUNDED.iter().all(|flag| !reach.allows_call(flag, false, 1)));
         }
     }

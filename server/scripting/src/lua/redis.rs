@@ -1,7 +1,7 @@
 //! The `redis` table that scripts use.
 
 use super::errors::{self, raise};
-use super::state::{Names, Shared, check_size, with_host};
+use super::state::{InternedNames, Shared, check_size, with_host};
 use super::{debug, from_reply};
 use crate::cache::Sha;
 use crate::engine::{CallResult, Host};
@@ -132,13 +132,13 @@ fn push_number(argv: &mut ArgVec, n: f64) {
 }
 
 /// The reply of a command.
-enum Answer {
+enum CommandReply {
     Converted(Value),
     Long(Vec<u8>),
 }
 
 /// Runs a command, and returns its reply. Raises an error table if that is an error.
-pub(super) fn run_command(lua: &mut Lua, names: &Names, argv: Argv<'_>) -> Result<Value> {
+pub(super) fn run_command(lua: &mut Lua, names: &InternedNames, argv: Argv<'_>) -> Result<Value> {
     let answer = with_host(|host| {
         let refusal = match debug::call_and_log(host, argv) {
             CallResult::Replied => return take_reply(lua, names, host),
@@ -149,21 +149,21 @@ pub(super) fn run_command(lua: &mut Lua, names: &Names, argv: Argv<'_>) -> Resul
         Err(Error::Raised(refusal?.into()))
     });
     match answer {
-        Some(Ok(Answer::Converted(value))) => Ok(value),
-        Some(Ok(Answer::Long(reply))) => from_reply::convert(lua, names, &reply),
+        Some(Ok(CommandReply::Converted(value))) => Ok(value),
+        Some(Ok(CommandReply::Long(reply))) => from_reply::convert(lua, names, &reply),
         Some(Err(error)) => Err(error),
         None => Err(lua.error("commands can only be called while a script runs")),
     }
 }
 
-fn take_reply(lua: &mut Lua, names: &Names, host: &mut dyn Host) -> Result<Answer> {
+fn take_reply(lua: &mut Lua, names: &InternedNames, host: &mut dyn Host) -> Result<CommandReply> {
     let reply = host.reply();
     let answer = match reply.first() {
         Some(b'-') => from_reply::convert(lua, names, reply).and_then(|error| Err(Error::Raised(error))),
         Some(b'*' | b'%' | b'~') if reply.len() > BORROWED_REPLY_BYTES => {
-            check_size(reply.len()).map(|()| Answer::Long(reply.to_vec()))
+            check_size(reply.len()).map(|()| CommandReply::Long(reply.to_vec()))
         }
-        _ => from_reply::convert(lua, names, reply).map(Answer::Converted),
+        _ => from_reply::convert(lua, names, reply).map(CommandReply::Converted),
     };
     host.forget_reply();
     answer

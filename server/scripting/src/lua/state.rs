@@ -1,11 +1,11 @@
 //! Sets up a Lua state, and runs scripts in it.
 
-use super::environment::{self, Purpose};
-use super::errors::{self, ErrorTable, Place};
-use super::register::Loading;
-use super::{Refusal, debug, to_reply};
-use crate::Reach;
-use crate::engine::{Code, Host, Job, RunResult, Verdict};
+use super::environment::{self, StateKind};
+use super::errors::{self, ErrorTable, SourceLocation};
+use super::register::LibraryLoad;
+use super::{ErrorText, debug, to_reply};
+use crate::KeyReach;
+use crate::engine::{Code, Host, Job, RunResult, TickResult};
 use crate::libraries::FunctionSpec;
 use config::Identity;
 use lua::{Error, Lua, Result, Root, Str, StringHash, Table, Value, extensions};
@@ -41,8 +41,8 @@ pub(crate) fn with_host<R>(f: impl FnOnce(&mut dyn Host) -> R) -> Option<R> {
 /// Lets the host serve other clients, or end the script.
 pub(super) fn tick(host: &mut dyn Host) -> Result<()> {
     match host.tick() {
-        Verdict::Continue => Ok(()),
-        Verdict::Abort => Err(Error::Interrupted),
+        TickResult::Continue => Ok(()),
+        TickResult::Abort => Err(Error::Interrupted),
     }
 }
 
@@ -53,7 +53,7 @@ pub(crate) fn check_size(bytes: usize) -> Result<()> {
 }
 
 /// Frequently used strings, interned in advance. Most are table keys.
-pub(super) struct Names {
+pub(super) struct InternedNames {
     pub keys: Str,
     pub argv: Str,
     pub ok: Str,
@@ -69,11 +69,11 @@ pub(super) struct Names {
     _roots: Vec<Root>,
 }
 
-impl Names {
-    fn new(lua: &mut Lua) -> Result<Names> {
+impl InternedNames {
+    fn new(lua: &mut Lua) -> Result<InternedNames> {
         let mut roots = Vec::new();
         let mut name = |text: &str| lua.string(text.as_bytes()).inspect(|&name| roots.push(lua.root(name)));
-        Ok(Names {
+        Ok(InternedNames {
             keys: name("KEYS")?,
             argv: name("ARGV")?,
             ok: name("ok")?,
@@ -91,11 +91,11 @@ impl Names {
 
 /// Data shared between a Lua state and its native functions.
 pub(super) struct Shared {
-    pub names: Names,
+    pub names: InternedNames,
     /// The buffer for the arguments of commands.
     pub argv: RefCell<ArgVec>,
     /// The library that is being loaded, if any.
-    pub loading: RefCell<Option<Loading>>,
+    pub loading: RefCell<Option<LibraryLoad>>,
     /// The script has ended, and its garbage is being collected.
     is_tidying: Cell<bool>,
     memory: RefCell<MemoryCharge>,
@@ -113,7 +113,7 @@ impl Shared {
 pub(super) struct State {
     lua: Lua,
     shared: Rc<Shared>,
-    pub cjson: super::cjson::OwnSettings,
+    pub cjson: super::cjson::LocalCjsonSettings,
     globals: Table,
     /// The globals to expose while a library is loading. `running_fields` is used at all other times.
     loading_fields: Table,
@@ -125,18 +125,18 @@ pub(super) struct State {
 }
 
 impl State {
-    pub(super) fn new(purpose: Purpose) -> State {
+    pub(super) fn new(purpose: StateKind) -> State {
         State::open(purpose).expect(CANNOT_FAIL)
     }
 
-    fn open(purpose: Purpose) -> Result<State> {
+    fn open(purpose: StateKind) -> Result<State> {
         let string_hash = match identity::own() {
             Identity::Redis => StringHash::Redis,
             Identity::Valkey => StringHash::Valkey,
         };
         let mut lua = Lua::with_string_hash(random::seed(), string_hash)?;
         let shared = Rc::new(Shared {
-            names: Names::new(&mut lua)?,
+            names: InternedNames::new(&mut lua)?,
             argv: RefCell::default(),
             loading: RefCell::default(),
             is_tidying: Cell::new(false),
@@ -151,7 +151,7 @@ impl State {
             // Keep the Lua memory counter current, so that other threads do not evict keys because of this script's
             // memory.
             polled.count_memory(used_bytes);
-            if polled.loading.borrow().as_ref().is_some_and(Loading::is_late) {
+            if polled.loading.borrow().as_ref().is_some_and(LibraryLoad::is_late) {
                 return Err(Error::Interrupted);
             }
             if polled.is_tidying.get() {
@@ -183,10 +183,10 @@ impl State {
         &self,
         chunk: Value,
         functions: impl Iterator<Item = &'a Root>,
-    ) -> Option<Vec<Reach>> {
+    ) -> Option<Vec<KeyReach>> {
         let functions: Vec<_> =
             functions.map(|function| function.get().as_function()).collect::<Option<_>>()?;
-        self.lua.rate_calls(chunk.as_function()?, &functions, Reach::of_call)
+        self.lua.rate_calls(chunk.as_function()?, &functions, KeyReach::of_call)
     }
 
     /// Frees all garbage. Requires: no script runs.
@@ -212,7 +212,7 @@ impl State {
         self.used_bytes()
     }
 
-    pub(crate) fn compile(&mut self, code: &[u8], name: &[u8]) -> std::result::Result<Root, Refusal> {
+    pub(crate) fn compile(&mut self, code: &[u8], name: &[u8]) -> std::result::Result<Root, ErrorText> {
         match self.lua.load(code, name) {
             Ok(function) => Ok(self.lua.root(function)),
             Err(error) => Err(errors::plain_text(&mut self.lua, error)),
@@ -224,9 +224,9 @@ impl State {
         &mut self,
         code: Value,
         timeout: Option<Duration>,
-    ) -> std::result::Result<Vec<(FunctionSpec, Root)>, Refusal> {
+    ) -> std::result::Result<Vec<(FunctionSpec, Root)>, ErrorText> {
         self.show_globals(self.loading_fields);
-        self.shared.loading.replace(Some(Loading::new(timeout.map(|timeout| clock::monotonic() + timeout))));
+        self.shared.loading.replace(Some(LibraryLoad::new(timeout.map(|timeout| clock::monotonic() + timeout))));
         let mark = self.lua.mark();
         let result = self.lua.call(code, &[]).map_err(|error| {
             match ErrorTable::of(&mut self.lua, &self.shared.names, error) {
@@ -315,10 +315,10 @@ impl State {
     fn failure(&mut self, error: Error, name: &[u8]) -> RunResult {
         let lua = &mut self.lua;
         let names = &self.shared.names;
-        let place = if error == Error::Interrupted { Place::of_script(lua) } else { Place::of_error(lua, 0) };
+        let place = if error == Error::Interrupted { SourceLocation::of_script(lua) } else { SourceLocation::of_error(lua, 0) };
         match ErrorTable::of(lua, names, error) {
             Ok(ErrorTable { mut text, counted }) => {
-                if let Some(Place { source, line }) = place {
+                if let Some(SourceLocation { source, line }) = place {
                     text.extend(
                         [b" script: ", name, b", on ", &source, format!(":{line}.").as_bytes()].concat(),
                     );

@@ -4,7 +4,7 @@
 //! limited, and writing it can be interrupted.
 
 use super::errors::{before_nul, shown};
-use super::state::{Names, check_size, tick};
+use super::state::{InternedNames, check_size, tick};
 use crate::engine::Host;
 use keyspace::types::number::append_double;
 use lua::number::to_integer;
@@ -21,7 +21,7 @@ const BYTES_PER_TICK: usize = 256 << 10;
 const BYTES_PER_VALUE: usize = 16;
 
 /// Writes the reply, or nothing if this fails.
-pub(super) fn write(lua: &mut Lua, names: &Names, host: &mut dyn Host, value: Value) -> Result<()> {
+pub(super) fn write(lua: &mut Lua, names: &InternedNames, host: &mut dyn Host, value: Value) -> Result<()> {
     let start = host.writer().out.len();
     let mut writer =
         Writer { lua, names, host, start, unticked_bytes: 0, uncounted: Vec::new(), has_error: false };
@@ -37,7 +37,7 @@ pub(super) fn write(lua: &mut Lua, names: &Names, host: &mut dyn Host, value: Va
 
 struct Writer<'a> {
     lua: &'a Lua,
-    names: &'a Names,
+    names: &'a InternedNames,
     host: &'a mut dyn Host,
     /// Where the reply begins in the host's buffer.
     start: usize,
