@@ -3,7 +3,7 @@
 use crate::resources::Resources;
 use crate::signatures::{Algorithm, PublicKey, Unsupported, dotted};
 use crate::subjects::{Constraints, DistinguishedName, Name, is_host_name, text_of};
-use crate::syntax::{self, Syntax, elements};
+use crate::syntax::{self, Asn1Type, elements};
 use pkcs8::AlgorithmIdentifierRef;
 use pkcs8::der::Decode;
 use pkcs8::der::asn1::{AnyRef, BitStringRef};
@@ -24,18 +24,18 @@ const NETSCAPE_TYPE: &str = "2.16.840.1.113730.1.1";
 const PROXY: &str = "1.3.6.1.5.5.7.1.14";
 
 /// The extensions that are validated. A certificate is rejected if one of them is malformed or duplicated.
-const CHECKED: [(&str, Syntax); 11] = [
-    (SUBJECT_KEY_ID, Syntax::OctetString),
+const CHECKED: [(&str, Asn1Type); 11] = [
+    (SUBJECT_KEY_ID, Asn1Type::OctetString),
     (AUTHORITY_KEY_ID, syntax::AUTHORITY_KEY_ID),
     (DISTRIBUTION_POINTS, syntax::DISTRIBUTION_POINTS),
     (ADDRESS_BLOCKS, syntax::ADDRESS_BLOCKS),
     (AS_NUMBERS, syntax::AS_NUMBERS),
-    (KEY_USAGE, Syntax::BitString),
+    (KEY_USAGE, Asn1Type::BitString),
     ("2.5.29.17", syntax::NAMES), // subjectAltName
     ("2.5.29.19", syntax::BASIC_CONSTRAINTS),
     ("2.5.29.30", syntax::NAME_CONSTRAINTS),
     ("2.5.29.37", syntax::PURPOSES),
-    (NETSCAPE_TYPE, Syntax::BitString),
+    (NETSCAPE_TYPE, Asn1Type::BitString),
 ];
 /// The extensions that OpenSSL allows to be critical, although it checks them only on request. Redis does not request it.
 const IGNORED: [&str; 5] = [

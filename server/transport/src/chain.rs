@@ -18,7 +18,7 @@ pub(crate) const LENGTH_MAX: usize = 16;
 
 /// The reason for refusing one certificate of a chain.
 #[derive(Debug, Error)]
-enum Flaw {
+enum RejectionReason {
     #[error("has expired")]
     Expired,
     #[error("is not yet valid")]
@@ -53,22 +53,22 @@ enum Flaw {
 #[error("the certificate '{title}' {flaw}")]
 struct Refusal {
     title: String,
-    flaw: Flaw,
+    flaw: RejectionReason,
 }
 
-fn refusal(certificate: &Certificate, flaw: Flaw) -> CertificateError {
+fn refusal(certificate: &Certificate, flaw: RejectionReason) -> CertificateError {
     CertificateError::Other(OtherError(Arc::new(Refusal { title: certificate.title.clone(), flaw })))
 }
 
 /// The certificates of `tls-ca-cert-file` and `tls-ca-cert-dir`.
 #[derive(Debug)]
-pub struct Trusted {
+pub struct TrustStore {
     pub certificates: Vec<Certificate>,
     /// The minimum security strength of keys and signatures, in bits.
     pub strength: usize,
 }
 
-impl Trusted {
+impl TrustStore {
     /// Verifies a peer's certificate. `sent` holds the intermediates that the peer sent, and `now` is in Unix seconds.
     pub fn verify(
         &self,
@@ -91,7 +91,7 @@ impl Trusted {
             let checked = checked.and_then(|()| check_use(&chain, at, purpose, now));
             checked.map_err(|flaw| refusal(chain[at], flaw))?;
         }
-        if Certificate::have_nested_resources(&chain) { Ok(()) } else { Err(refusal(peer, Flaw::Resources)) }
+        if Certificate::have_nested_resources(&chain) { Ok(()) } else { Err(refusal(peer, RejectionReason::Resources)) }
     }
 
     /// Returns the trusted intermediate CAs between this server's certificate and its root.
@@ -123,7 +123,7 @@ impl Trusted {
                 }
                 (last, is_trusted) = (issuer, true);
             } else if is_trusted {
-                return Err(refusal(last, Flaw::NoRoot));
+                return Err(refusal(last, RejectionReason::NoRoot));
             } else {
                 let issuers =
                     sent.iter().filter(|other| last.names_as_issuer(other) && !other.is_self_signed());
@@ -148,15 +148,15 @@ impl Trusted {
     }
 
     /// Checks the key of a certificate, and its signature unless it is the last one.
-    fn check_signature(&self, certificate: &Certificate, issuer: Option<&Certificate>) -> Result<(), Flaw> {
-        let mut strength = certificate.key.as_ref().map_err(|key| Flaw::Unsupported(key.clone()))?.strength;
+    fn check_signature(&self, certificate: &Certificate, issuer: Option<&Certificate>) -> Result<(), RejectionReason> {
+        let mut strength = certificate.key.as_ref().map_err(|key| RejectionReason::Unsupported(key.clone()))?.strength;
         if let Some(issuer) = issuer {
-            strength = strength.min(certificate.algorithm.clone().map_err(Flaw::Unsupported)?.strength());
+            strength = strength.min(certificate.algorithm.clone().map_err(RejectionReason::Unsupported)?.strength());
             if !certificate.is_signed_by(issuer) {
-                return Err(Flaw::Signature);
+                return Err(RejectionReason::Signature);
             }
         }
-        if strength < self.strength { Err(Flaw::Weak) } else { Ok(()) }
+        if strength < self.strength { Err(RejectionReason::Weak) } else { Ok(()) }
     }
 }
 
@@ -166,32 +166,32 @@ fn is_usable(issuer: &Certificate, now: i64) -> bool {
 }
 
 /// Checks that `chain[at]` is valid for its position. The peer's certificate is at index 0.
-fn check_use(chain: &[&Certificate], at: usize, purpose: Purpose, now: i64) -> Result<(), Flaw> {
+fn check_use(chain: &[&Certificate], at: usize, purpose: Purpose, now: i64) -> Result<(), RejectionReason> {
     let certificate = chain[at];
     let is_of_peer = at == 0;
     if now > *certificate.validity.end() {
-        return Err(Flaw::Expired);
+        return Err(RejectionReason::Expired);
     }
     if now < *certificate.validity.start() {
-        return Err(Flaw::NotYetValid);
+        return Err(RejectionReason::NotYetValid);
     }
     if let Some(extension) = certificate.bad_extension() {
-        return Err(Flaw::Extension(extension.clone()));
+        return Err(RejectionReason::Extension(extension.clone()));
     }
     if !is_of_peer && !certificate.is_authority(at + 1 == chain.len()) {
-        return Err(Flaw::NoAuthority);
+        return Err(RejectionReason::NoAuthority);
     }
     let has_purpose = certificate.allows(purpose) && (!is_of_peer || certificate.allows_handshakes(purpose));
     if !certificate.stored_trust(purpose).unwrap_or(has_purpose) {
-        return Err(if purpose == Purpose::Client { Flaw::NotForClients } else { Flaw::NotForServers });
+        return Err(if purpose == Purpose::Client { RejectionReason::NotForClients } else { RejectionReason::NotForServers });
     }
     let authorities_below = chain[..at].iter().skip(1).filter(|below| !below.is_self_issued()).count();
     if certificate.path_length().is_some_and(|most| authorities_below > most as usize) {
-        return Err(Flaw::PathLength);
+        return Err(RejectionReason::PathLength);
     }
     let is_constrained = is_of_peer || !certificate.is_self_issued();
     if is_constrained && !chain[at + 1..].iter().all(|above| above.allows_names_of(certificate, is_of_peer)) {
-        return Err(Flaw::Name);
+        return Err(RejectionReason::Name);
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Builds the rustls configurations from the `tls-*` directives.
 
 use crate::certificate::{Certificate, Purpose};
-use crate::chain::Trusted;
+use crate::chain::TrustStore;
 use crate::error::TlsError;
 use crate::expected::{ExpectedName, ServerCheck};
 use crate::files::{self, FileStamp};
@@ -96,7 +96,7 @@ impl TlsContext {
             return Err(TlsError::NoTrusted);
         }
         let mut warnings = Vec::new();
-        let base = Base::new(options, trusted_certificates(options, &mut warnings)?, &mut warnings)?;
+        let base = CommonConfig::new(options, trusted_certificates(options, &mut warnings)?, &mut warnings)?;
         let identity =
             base.identity(&SERVER_FILES, &options.cert_file, &options.key_file, &options.key_password)?;
         let outgoing = match options.client_cert_file.is_empty() || options.client_key_file.is_empty() {
@@ -150,7 +150,7 @@ impl TlsContext {
         if trusted.is_empty() && !is_insecure {
             return Err(warnings.pop().unwrap_or(TlsError::Missing("tls-ca-cert-file")));
         }
-        let base = Base::new(options, trusted, &mut warnings)?;
+        let base = CommonConfig::new(options, trusted, &mut warnings)?;
         let load =
             || base.identity(&SERVER_FILES, &options.cert_file, &options.key_file, &options.key_password);
         let identity = (!options.cert_file.is_empty()).then(load).transpose()?;
@@ -168,7 +168,7 @@ impl TlsOptions {
     /// Checks the protocols, ciphers and groups, without reading a file. Returns the warnings.
     pub fn check_algorithms(&self) -> Result<Vec<TlsError>, TlsError> {
         let mut warnings = Vec::new();
-        Base::new(self, Vec::new(), &mut warnings).map(|_| warnings)
+        CommonConfig::new(self, Vec::new(), &mut warnings).map(|_| warnings)
     }
 
     fn names_trusted(&self) -> bool {
@@ -255,20 +255,20 @@ fn algorithms() -> CryptoProvider {
 }
 
 /// The TLS settings that all connections share.
-struct Base {
+struct CommonConfig {
     suites: Vec<SupportedCipherSuite>,
     versions: Vec<&'static SupportedProtocolVersion>,
     /// `None` without `tls-groups`.
     groups: Option<key_exchange::Groups>,
-    trusted: Arc<Trusted>,
+    trusted: Arc<TrustStore>,
 }
 
-impl Base {
+impl CommonConfig {
     fn new(
         options: &TlsOptions,
         certificates: Vec<Certificate>,
         warnings: &mut Vec<TlsError>,
-    ) -> Result<Base, TlsError> {
+    ) -> Result<CommonConfig, TlsError> {
         let versions = names::protocols(&options.protocols)
             .map_err(|reason| TlsError::value("tls-protocols", &options.protocols, reason))?;
         let mut suites = names::ciphersuites(&options.ciphersuites).map_err(|name| {
@@ -281,10 +281,10 @@ impl Base {
             return Err(TlsError::value("tls-ciphers", &options.ciphers, REASON));
         }
         suites.extend(ciphers);
-        let trusted = Arc::new(Trusted { certificates, strength: names::least_strength(&options.ciphers) });
+        let trusted = Arc::new(TrustStore { certificates, strength: names::least_strength(&options.ciphers) });
         let groups =
             (!options.groups.is_empty()).then(|| chosen_groups(&options.groups, warnings)).transpose()?;
-        Ok(Base { suites, versions, groups, trusted })
+        Ok(CommonConfig { suites, versions, groups, trusted })
     }
 
     fn alternative(&self, options: &TlsOptions) -> Result<Option<Arc<CertifiedKey>>, TlsError> {
@@ -343,7 +343,7 @@ impl Base {
         client_auth: ClientAuth,
         expected: Option<ExpectedName>,
     ) -> Result<ServerConfig, TlsError> {
-        let builder = ServerConfig::builder_with_provider(self.provider(&key_exchange::OF_SERVER));
+        let builder = ServerConfig::builder_with_provider(self.provider(&key_exchange::SERVER_GROUPS));
         let builder = builder.with_protocol_versions(&self.versions)?;
         let trusted = Some(self.trusted.clone());
         let is_mandatory = client_auth == ClientAuth::Required;
@@ -369,7 +369,7 @@ impl Base {
     ) -> Result<ClientConfig, TlsError> {
         let verifier =
             PeerVerifier { trusted: verifies.then(|| self.trusted.clone()), is_mandatory: true, expected };
-        let builder = ClientConfig::builder_with_provider(self.provider(&key_exchange::OF_CLIENT));
+        let builder = ClientConfig::builder_with_provider(self.provider(&key_exchange::CLIENT_GROUPS));
         let builder = builder.with_protocol_versions(&self.versions)?;
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
         let mut config = match identity {

@@ -9,12 +9,12 @@ use rustls::{Error, NamedGroup, PeerMisbehaved};
 
 /// The server's default groups. P-384 is omitted because rustls would insist on it, which costs an extra round trip and
 /// takes three times as long.
-pub(crate) static OF_SERVER: [&dyn SupportedKxGroup; 2] = [X25519, SECP256R1];
+pub(crate) static SERVER_GROUPS: [&dyn SupportedKxGroup; 2] = [X25519, SECP256R1];
 /// The client's default groups. In TLS 1.2, a server can use its certificate only if the client offers that
 /// certificate's curve.
-pub(crate) static OF_CLIENT: [&dyn SupportedKxGroup; 4] = [X25519, SECP256R1, SECP384R1, &P521];
+pub(crate) static CLIENT_GROUPS: [&dyn SupportedKxGroup; 4] = [X25519, SECP256R1, SECP384R1, &P521];
 
-/// OpenSSL's names for the groups of [`OF_CLIENT`].
+/// OpenSSL's names for the groups of [`CLIENT_GROUPS`].
 const NAMES: [&[&str]; 4] =
     [&["x25519"], &["p-256", "prime256v1", "secp256r1"], &["p-384", "secp384r1"], &["p-521", "secp521r1"]];
 
@@ -39,7 +39,7 @@ pub(crate) fn parse(list: &str) -> (Groups, Vec<&str>) {
             chosen.extend(named);
         }
     }
-    (chosen.into_iter().map(|at| OF_CLIENT[at]).collect(), unsupported)
+    (chosen.into_iter().map(|at| CLIENT_GROUPS[at]).collect(), unsupported)
 }
 
 /// ECDH over P-521, which `ring` does not provide.

@@ -31,7 +31,7 @@ mod session;
 mod stream;
 
 pub use certificate::{Certificate, Purpose};
-pub use chain::Trusted;
+pub use chain::TrustStore;
 pub use context::{ClientAuth, TlsContext, TlsOptions};
 pub use error::TlsError;
 pub use expected::ServerCheck;

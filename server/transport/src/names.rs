@@ -68,7 +68,7 @@ const CIPHERS: [Cipher; 6] = [
 
 impl Cipher {
     /// Whether a cipher list entry selects this suite. In `ECDHE+AESGCM`, both parts must match.
-    fn is_meant(&self, word: &str) -> bool {
+    fn is_selected_by(&self, word: &str) -> bool {
         let is_name = |part| part == self.name || Some(part) == self.suite.suite().as_str();
         word.split('+').all(|part| is_name(part) || ALL.contains(&part) || self.words.contains(&part))
     }
@@ -108,7 +108,7 @@ pub(crate) fn ciphers(text: &str) -> Vec<SupportedCipherSuite> {
             sign @ (b'!' | b'-' | b'+') => (sign, &word[1..]),
             _ => (b' ', word.as_str()),
         };
-        let meant: Vec<usize> = (0..CIPHERS.len()).filter(|&at| CIPHERS[at].is_meant(name)).collect();
+        let meant: Vec<usize> = (0..CIPHERS.len()).filter(|&at| CIPHERS[at].is_selected_by(name)).collect();
         let is_chosen = |at: &usize| chosen.contains(at);
         match sign {
             b' ' => {

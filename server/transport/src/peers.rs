@@ -3,7 +3,7 @@
 //! As in Redis, a certificate must chain to a trusted CA. Its names are checked only if an expected name is configured.
 
 use crate::certificate::{Certificate, Purpose};
-use crate::chain::{LENGTH_MAX, Trusted};
+use crate::chain::{LENGTH_MAX, TrustStore};
 use crate::expected::ExpectedName;
 use crate::signatures::{PublicKey, SCHEMES, Scheme};
 use crate::subjects::text_of;
@@ -73,7 +73,7 @@ impl CertificateSummary {
 #[derive(Debug)]
 pub(crate) struct PeerVerifier {
     /// `None` accepts any certificate, as long as the peer has its private key.
-    pub trusted: Option<Arc<Trusted>>,
+    pub trusted: Option<Arc<TrustStore>>,
     /// Whether a client must have a certificate.
     pub is_mandatory: bool,
     pub expected: Option<ExpectedName>,

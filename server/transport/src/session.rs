@@ -215,14 +215,14 @@ impl TlsSession {
         }
         let to_send = BUFFERS.with_borrow_mut(|(_, second)| std::mem::take(second));
         let mut transfer =
-            Transfer { to_send, buf, filled: 0, rest: &mut self.decrypted, outgoing, is_ended: false };
+            ExchangeBuffers { to_send, buf, filled: 0, rest: &mut self.decrypted, outgoing, is_ended: false };
         let mut at = 0;
         let result = loop {
             let (discard, next) = self.connection.step(&mut encrypted[at..], &mut transfer);
             at += discard;
             match next {
-                Ok(Next::Continue) => {}
-                Ok(Next::Wait) => break Ok(transfer.filled),
+                Ok(NextStep::Continue) => {}
+                Ok(NextStep::Wait) => break Ok(transfer.filled),
                 Err(error) => {
                     // Run one final step to encode the alert for the peer. Skip it if the client does not speak TLS,
                     // because it would read the alert as a reply.
@@ -259,7 +259,7 @@ enum Outgoing<'a> {
 }
 
 /// The buffers of one exchange.
-struct Transfer<'a> {
+struct ExchangeBuffers<'a> {
     to_send: Vec<u8>,
     buf: &'a mut [u8],
     filled: usize,
@@ -270,7 +270,7 @@ struct Transfer<'a> {
 }
 
 /// What to do after a step of the protocol.
-enum Next {
+enum NextStep {
     Continue,
     /// There is nothing to do without new data from the socket.
     Wait,
@@ -281,8 +281,8 @@ impl Connection {
     fn step(
         &mut self,
         encrypted: &mut [u8],
-        transfer: &mut Transfer<'_>,
-    ) -> (usize, Result<Next, rustls::Error>) {
+        transfer: &mut ExchangeBuffers<'_>,
+    ) -> (usize, Result<NextStep, rustls::Error>) {
         match self {
             Connection::Client(client) => transfer.handle(client.process_tls_records(encrypted)),
             Connection::Server(server) => transfer.handle(server.process_tls_records(encrypted)),
@@ -290,17 +290,17 @@ impl Connection {
     }
 }
 
-impl Transfer<'_> {
+impl ExchangeBuffers<'_> {
     fn handle<Data>(
         &mut self,
         status: UnbufferedStatus<'_, '_, Data>,
-    ) -> (usize, Result<Next, rustls::Error>) {
+    ) -> (usize, Result<NextStep, rustls::Error>) {
         let mut discard = status.discard;
         let next = match status.state {
             Err(error) => Err(error),
             Ok(ConnectionState::ReadTraffic(mut traffic)) => loop {
                 match traffic.next_record() {
-                    None => break Ok(Next::Continue),
+                    None => break Ok(NextStep::Continue),
                     Some(Err(error)) => break Err(error),
                     Some(Ok(record)) => {
                         discard += record.discard;
@@ -316,20 +316,20 @@ impl Transfer<'_> {
                     self.to_send.resize(at + required_size, 0);
                     message.encode(&mut self.to_send[at..]).expect("there is room now");
                 }
-                Ok(Next::Continue)
+                Ok(NextStep::Continue)
             }
             Ok(ConnectionState::TransmitTlsData(message)) => {
                 // The data is actually sent at the end of `exchange_with`.
                 message.done();
-                Ok(Next::Continue)
+                Ok(NextStep::Continue)
             }
             Ok(ConnectionState::PeerClosed) => {
                 self.is_ended = true;
-                Ok(Next::Continue)
+                Ok(NextStep::Continue)
             }
-            Ok(ConnectionState::WriteTraffic(mut traffic)) => self.encrypt(&mut traffic).map(|()| Next::Wait),
+            Ok(ConnectionState::WriteTraffic(mut traffic)) => self.encrypt(&mut traffic).map(|()| NextStep::Wait),
             // Early data is never accepted.
-            Ok(_) => Ok(Next::Wait),
+            Ok(_) => Ok(NextStep::Wait),
         };
         (discard, next)
     }

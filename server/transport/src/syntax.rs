@@ -1,11 +1,11 @@
 //! ASN.1 syntax checks for the extensions that OpenSSL always decodes (RFC 5280, RFC 3779). `x509-parser` alone accepts
 //! extra fields, wrong tags and malformed names. As in OpenSSL, BER and trailing bytes are allowed.
 
-use Syntax::*;
+use Asn1Type::*;
 use x509_parser::asn1_rs::{Any, Class, FromBer, Tag};
 
 /// An ASN.1 type. Checks recurse over the type, so the input cannot cause deep recursion.
-pub(crate) enum Syntax {
+pub(crate) enum Asn1Type {
     Anything,
     /// Any content, with one of these universal tags.
     Tagged(&'static [u32]),
@@ -15,22 +15,22 @@ pub(crate) enum Syntax {
     OctetString,
     Null,
     Oid,
-    Sequence(&'static [Syntax]),
-    SequenceOf(&'static Syntax),
-    SetOf(&'static Syntax),
-    Choice(&'static [Syntax]),
+    Sequence(&'static [Asn1Type]),
+    SequenceOf(&'static Asn1Type),
+    SetOf(&'static Asn1Type),
+    Choice(&'static [Asn1Type]),
     /// Requires: this is a field of a `Sequence`.
-    Optional(&'static Syntax),
-    Implicit(u32, &'static Syntax),
-    Explicit(u32, &'static Syntax),
+    Optional(&'static Asn1Type),
+    Implicit(u32, &'static Asn1Type),
+    Explicit(u32, &'static Asn1Type),
 }
 
 /// A `DirectoryString`.
-const TEXT: Syntax = Tagged(&[12, 19, 20, 28, 30]);
+const TEXT: Asn1Type = Tagged(&[12, 19, 20, 28, 30]);
 /// The types that OpenSSL allows for the value of an attribute: most strings, sequences, and types that it does not know.
-const ATTRIBUTE_VALUE: Syntax = Choice(&[TEXT, Tagged(&[3, 7, 8, 9, 10, 11, 13, 14, 15, 16, 18, 22, 29])]);
-const NAME_PART: Syntax = SetOf(&Sequence(&[Oid, ATTRIBUTE_VALUE]));
-const NAME: Syntax = Choice(&[
+const ATTRIBUTE_VALUE: Asn1Type = Choice(&[TEXT, Tagged(&[3, 7, 8, 9, 10, 11, 13, 14, 15, 16, 18, 22, 29])]);
+const NAME_PART: Asn1Type = SetOf(&Sequence(&[Oid, ATTRIBUTE_VALUE]));
+const NAME: Asn1Type = Choice(&[
     Implicit(0, &Sequence(&[Oid, Explicit(0, &Anything)])),
     Implicit(1, &OctetString),
     Implicit(2, &OctetString),
@@ -41,36 +41,36 @@ const NAME: Syntax = Choice(&[
     Implicit(7, &OctetString),
     Implicit(8, &Oid),
 ]);
-pub(crate) const NAMES: Syntax = SequenceOf(&NAME);
+pub(crate) const NAMES: Asn1Type = SequenceOf(&NAME);
 
-pub(crate) const AUTHORITY_KEY_ID: Syntax = Sequence(&[
+pub(crate) const AUTHORITY_KEY_ID: Asn1Type = Sequence(&[
     Optional(&Implicit(0, &OctetString)),
     Optional(&Implicit(1, &NAMES)),
     Optional(&Implicit(2, &Integer)),
 ]);
-pub(crate) const BASIC_CONSTRAINTS: Syntax = Sequence(&[Optional(&Boolean), Optional(&Integer)]);
-pub(crate) const PURPOSES: Syntax = SequenceOf(&Oid);
+pub(crate) const BASIC_CONSTRAINTS: Asn1Type = Sequence(&[Optional(&Boolean), Optional(&Integer)]);
+pub(crate) const PURPOSES: Asn1Type = SequenceOf(&Oid);
 
-const SUBTREES: Syntax =
+const SUBTREES: Asn1Type =
     SequenceOf(&Sequence(&[NAME, Optional(&Implicit(0, &Integer)), Optional(&Implicit(1, &Integer))]));
-pub(crate) const NAME_CONSTRAINTS: Syntax =
+pub(crate) const NAME_CONSTRAINTS: Asn1Type =
     Sequence(&[Optional(&Implicit(0, &SUBTREES)), Optional(&Implicit(1, &SUBTREES))]);
 
-pub(crate) const DISTRIBUTION_POINTS: Syntax = SequenceOf(&Sequence(&[
+pub(crate) const DISTRIBUTION_POINTS: Asn1Type = SequenceOf(&Sequence(&[
     Optional(&Explicit(0, &Choice(&[Implicit(0, &NAMES), Implicit(1, &NAME_PART)]))),
     Optional(&Implicit(1, &BitString)),
     Optional(&Implicit(2, &NAMES)),
 ]));
 
-const ADDRESSES: Syntax =
+const ADDRESSES: Asn1Type =
     Choice(&[Null, SequenceOf(&Choice(&[BitString, Sequence(&[BitString, BitString])]))]);
-pub(crate) const ADDRESS_BLOCKS: Syntax = SequenceOf(&Sequence(&[OctetString, ADDRESSES]));
+pub(crate) const ADDRESS_BLOCKS: Asn1Type = SequenceOf(&Sequence(&[OctetString, ADDRESSES]));
 
-const NUMBERS: Syntax = Choice(&[Null, SequenceOf(&Choice(&[Integer, Sequence(&[Integer, Integer])]))]);
-pub(crate) const AS_NUMBERS: Syntax =
+const NUMBERS: Asn1Type = Choice(&[Null, SequenceOf(&Choice(&[Integer, Sequence(&[Integer, Integer])]))]);
+pub(crate) const AS_NUMBERS: Asn1Type =
     Sequence(&[Optional(&Explicit(0, &NUMBERS)), Optional(&Explicit(1, &NUMBERS))]);
 
-impl Syntax {
+impl Asn1Type {
     /// Parses the first value in `bytes`, if it conforms to this type.
     pub(crate) fn parse<'a>(&self, bytes: &'a [u8]) -> Option<Any<'a>> {
         Any::from_ber(bytes).ok().map(|(_, value)| value).filter(|value| self.allows(value))
@@ -126,7 +126,7 @@ impl Syntax {
     }
 }
 
-fn are_fields(values: &[Any<'_>], fields: &[Syntax]) -> bool {
+fn are_fields(values: &[Any<'_>], fields: &[Asn1Type]) -> bool {
     let mut values = values.iter().peekable();
     let all_fit = fields.iter().all(|field| match values.next_if(|value| field.allows_tag(value)) {
         Some(value) => field.allows_content(value),

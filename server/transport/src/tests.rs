@@ -1,7 +1,7 @@
 //! Connections between both sides of this crate, with certificates made for the test.
 
 use crate::certificate::{Certificate, Purpose};
-use crate::chain::Trusted;
+use crate::chain::TrustStore;
 use crate::context::{ClientAuth, TlsContext, TlsOptions};
 use crate::error::TlsError;
 use crate::session::{Received, TlsSession};
@@ -314,7 +314,7 @@ fn damaged_handshakes_end_with_an_error() {
 fn damaged_certificates_are_refused() {
     let files = Files::create();
     let read = |name| crate::files::certificates("tls-cert-file", &files.path(name)).expect("a valid file");
-    let (trusted, node) = (Trusted { certificates: read("ca.crt"), strength: 0 }, read("node.crt").remove(0));
+    let (trusted, node) = (TrustStore { certificates: read("ca.crt"), strength: 0 }, read("node.crt").remove(0));
     let verify = |peer: &Certificate| trusted.verify(peer, &[], Purpose::Client, *node.validity.start());
     assert_eq!(verify(&node), Ok(()));
     for (at, bit) in (0..node.der.len()).flat_map(|at| [(at, 1), (at, 0x10), (at, 0x80)]) {

@@ -2,7 +2,7 @@
 
 use rcgen::{CertificateParams, CustomExtension, DnType, Issuer, KeyPair, PKCS_ED25519};
 use std::sync::LazyLock;
-use transport::{Certificate, CertificateName, CertificateSummary, Purpose, Trusted};
+use transport::{Certificate, CertificateName, CertificateSummary, Purpose, TrustStore};
 use x509_parser::prelude::{FromDer, X509Certificate, X509Extension};
 
 /// The year 2033, in seconds.
@@ -49,7 +49,7 @@ fn split(mut input: &[u8]) -> Vec<(&[u8], X509Certificate<'_>)> {
 
 fn is_accepted(chain: &[impl AsRef<[u8]>], root: &[u8]) -> bool {
     let trusted =
-        Trusted { certificates: Certificate::parse_stored(root).into_iter().collect(), strength: 112 };
+        TrustStore { certificates: Certificate::parse_stored(root).into_iter().collect(), strength: 112 };
     let sent: Vec<_> = chain.iter().filter_map(|der| Certificate::parse(der.as_ref())).collect();
     let Some((peer, others)) = sent.split_first() else { return false };
     [Purpose::Client, Purpose::Server]
