@@ -20,7 +20,7 @@ use transport::ClientAuth;
 
 /// Why a request is denied.
 #[derive(Debug, thiserror::Error)]
-pub enum Refusal {
+pub enum AccessError {
     #[error(
         "The node is in protected mode, because its default user has no password. Connect from the same machine, set a \
          password, or set protected-mode to no."
@@ -47,11 +47,11 @@ pub enum Refusal {
     NoPermission(String),
 }
 
-impl Refusal {
+impl AccessError {
     pub fn status(&self) -> StatusCode {
         match self {
-            Refusal::NoTls => StatusCode::BAD_REQUEST,
-            Refusal::NoLogin | Refusal::WrongPassword => StatusCode::UNAUTHORIZED,
+            AccessError::NoTls => StatusCode::BAD_REQUEST,
+            AccessError::NoLogin | AccessError::WrongPassword => StatusCode::UNAUTHORIZED,
             _ => StatusCode::FORBIDDEN,
         }
     }
@@ -84,15 +84,15 @@ pub fn relies_on_certificates(settings: &Settings, acl: &Acl) -> bool {
 /// at this node, and read responses through the browser of a user who can reach the node.
 ///
 /// The port does not matter, because containers and tunnels change it.
-pub fn check_host(settings: &Settings, request: &Request) -> Result<(), Refusal> {
+pub fn check_host(settings: &Settings, request: &Request) -> Result<(), AccessError> {
     // Browsers always send this header.
     let Some(host) = request.headers.get("host") else { return Ok(()) };
-    let name = host.to_str().ok().and_then(host_name).ok_or(Refusal::ForeignHost)?;
+    let name = host.to_str().ok().and_then(host_name).ok_or(AccessError::ForeignHost)?;
     let is_address = name.parse::<IpAddr>().is_ok() || name == "localhost";
     let is_known = name.eq_ignore_ascii_case(&settings.cluster_announce_hostname)
         || is_listed(&name, &settings.http_dashboard_hosts);
     // With TLS, the browser has compared the name with the node's certificate.
-    if request.is_tls || is_address || is_known { Ok(()) } else { Err(Refusal::ForeignHost) }
+    if request.is_tls || is_address || is_known { Ok(()) } else { Err(AccessError::ForeignHost) }
 }
 
 /// Returns the default user if it needs no login.
@@ -107,7 +107,7 @@ pub async fn log_in(
     request: &Request,
     name: &[u8],
     password: &[u8],
-) -> Result<Arc<User>, Refusal> {
+) -> Result<Arc<User>, AccessError> {
     let checked = {
         let (session, words) = (session_of(server, request), words_of(&["HTTP"]));
         check_password(server, &session, words.as_argv(), (name, password), Context::Toplevel)
@@ -116,26 +116,26 @@ pub async fn log_in(
         Ok(user) => Ok(user),
         Err(WrongPassword { delay_ms }) => {
             tokio::time::sleep(Duration::from_millis(delay_ms)).await;
-            Err(Refusal::WrongPassword)
+            Err(AccessError::WrongPassword)
         }
     }
 }
 
 /// Authenticates the `Authorization: Basic` header. An empty name means the default user.
-pub async fn basic_user(server: &Server, request: &Request) -> Result<Arc<User>, Refusal> {
+pub async fn basic_user(server: &Server, request: &Request) -> Result<Arc<User>, AccessError> {
     let header = request.header("authorization").and_then(|header| header.split_once(' '));
     let (_, encoded) =
-        header.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic")).ok_or(Refusal::NoLogin)?;
-    let both = Base64::decode_vec(encoded.trim()).map_err(|_| Refusal::NoLogin)?;
-    let colon = both.iter().position(|&byte| byte == b':').ok_or(Refusal::NoLogin)?;
+        header.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic")).ok_or(AccessError::NoLogin)?;
+    let both = Base64::decode_vec(encoded.trim()).map_err(|_| AccessError::NoLogin)?;
+    let colon = both.iter().position(|&byte| byte == b':').ok_or(AccessError::NoLogin)?;
     let name = if colon == 0 { b"default" } else { &both[..colon] };
     log_in(server, request, name, &both[colon + 1..]).await
 }
 
 /// Checks whether a user may run a command, such as `["client", "list"]`. A denial is recorded in the ACL log and the
 /// audit log.
-pub fn check(server: &Server, request: &Request, user: &Arc<User>, command: &[&str]) -> Result<(), Refusal> {
-    let denied = || Refusal::NoPermission(command.join(" ").to_uppercase());
+pub fn check(server: &Server, request: &Request, user: &Arc<User>, command: &[&str]) -> Result<(), AccessError> {
+    let denied = || AccessError::NoPermission(command.join(" ").to_uppercase());
     let words = words_of(command);
     let argv = words.as_argv();
     let found = command_of(argv).ok_or_else(denied)?;

@@ -1,10 +1,10 @@
 //! Serves one connection: the TLS handshake, size limits, timeouts and the checks common to all routes.
 
-use crate::access::{self, Refusal};
+use crate::access::{self, AccessError};
 use crate::deadline::Deadline;
 use crate::hosts;
 use crate::message::{Request, Response, text};
-use crate::peers::Peers;
+use crate::peers::PeerLimiter;
 use crate::router::{Router, is_probe};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::StatusCode;
@@ -43,12 +43,12 @@ const TLS_HANDSHAKE: u8 = 0x16;
 pub(crate) struct Shared {
     pub server: Arc<Server>,
     pub router: Router,
-    pub peers: Mutex<Peers<AbortHandle>>,
+    pub peers: Mutex<PeerLimiter<AbortHandle>>,
 }
 
 /// Whether a connection uses TLS.
 #[derive(Clone, Copy)]
-enum Protection {
+enum Transport {
     Plain,
     /// `certificate_expires` is the Unix time at which the client's certificate expires, if it has sent one.
     Tls {
@@ -61,7 +61,7 @@ struct Connection<'a> {
     id: u64,
     peer: SocketAddr,
     local: SocketAddr,
-    protection: Protection,
+    protection: Transport,
     deadline: Deadline,
 }
 
@@ -73,7 +73,7 @@ pub(crate) async fn serve(shared: &Shared, id: u64, stream: TcpStream, peer: Soc
     let mut first = [0];
     timeout(READ_TIMEOUT, stream.peek(&mut first)).await??;
     if first[0] != TLS_HANDSHAKE {
-        return connection(Protection::Plain).run(stream).await;
+        return connection(Transport::Plain).run(stream).await;
     }
     let context = shared.server.tls.context().filter(|_| shared.server.settings().tls.covers_http());
     let context = context.ok_or_else(|| io::Error::other("the client uses TLS, but the port does not"))?;
@@ -81,7 +81,7 @@ pub(crate) async fn serve(shared: &Shared, id: u64, stream: TcpStream, peer: Soc
         timeout(READ_TIMEOUT, TlsAcceptor::from(context.http_server.clone()).accept(stream)).await??;
     let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     let certificate_expires = certificate.and_then(CertificateSummary::of).map(|summary| summary.expires);
-    connection(Protection::Tls { certificate_expires }).run(stream).await
+    connection(Transport::Tls { certificate_expires }).run(stream).await
 }
 
 impl Connection<'_> {
@@ -89,7 +89,7 @@ impl Connection<'_> {
         let this = &self;
         let service = hyper::service::service_fn(|request| async move {
             this.deadline.renew();
-            Ok::<_, Infallible>(this.answer(request).await.unwrap_or_else(|Last(response)| *response))
+            Ok::<_, Infallible>(this.answer(request).await.unwrap_or_else(|FinalResponse(response)| *response))
         });
         let mut http = http1::Builder::new();
         http.timer(TokioTimer::new()).header_read_timeout(READ_TIMEOUT);
@@ -103,15 +103,15 @@ impl Connection<'_> {
         }
     }
 
-    async fn answer(&self, request: hyper::Request<Incoming>) -> Result<Response, Last> {
+    async fn answer(&self, request: hyper::Request<Incoming>) -> Result<Response, FinalResponse> {
         // Yield, so that a client that pipelines requests cannot monopolize the thread.
         tokio::task::yield_now().await;
         let (mut head, body) = request.into_parts();
-        hosts::normalize(&mut head).map_err(|bad| Last::text(StatusCode::BAD_REQUEST, &bad.to_string()))?;
+        hosts::normalize(&mut head).map_err(|bad| FinalResponse::text(StatusCode::BAD_REQUEST, &bad.to_string()))?;
         if !is_probe(head.uri.path()) {
             self.wait_for_turn().await?;
         }
-        self.admit(head.uri.path()).map_err(|refusal| Last::new(refusal.response()))?;
+        self.admit(head.uri.path()).map_err(|refusal| FinalResponse::new(refusal.response()))?;
         let request = Request {
             method: head.method,
             uri: head.uri,
@@ -119,18 +119,18 @@ impl Connection<'_> {
             body: read_body(body).await?,
             peer: self.peer,
             local: self.local,
-            is_tls: matches!(self.protection, Protection::Tls { .. }),
+            is_tls: matches!(self.protection, Transport::Tls { .. }),
         };
         let response = timeout(HANDLER_TIMEOUT, self.shared.router.answer(request)).await;
-        response.map_err(|_| Last::text(StatusCode::SERVICE_UNAVAILABLE, "The request timed out."))
+        response.map_err(|_| FinalResponse::text(StatusCode::SERVICE_UNAVAILABLE, "The request timed out."))
     }
 
-    async fn wait_for_turn(&self) -> Result<(), Last> {
+    async fn wait_for_turn(&self) -> Result<(), FinalResponse> {
         let wait = self.shared.peers.lock().request(self.id, clock::steady_ms());
         let Some(wait) = wait else {
             let mut response = text(StatusCode::TOO_MANY_REQUESTS, "Too many requests from this address.");
             response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
-            return Err(Last::new(response));
+            return Err(FinalResponse::new(response));
         };
         if !wait.is_zero() {
             tokio::time::sleep(wait).await;
@@ -140,20 +140,20 @@ impl Connection<'_> {
 
     /// Applies protected mode and the TLS requirements. Runs on every request, so that configuration changes affect
     /// existing connections.
-    fn admit(&self, path: &str) -> Result<(), Refusal> {
+    fn admit(&self, path: &str) -> Result<(), AccessError> {
         let settings = self.shared.server.settings();
         let acl = &self.shared.server.acl;
         if !self.peer.ip().to_canonical().is_loopback() && access::is_protected(&settings, acl) {
-            return Err(Refusal::ProtectedMode);
+            return Err(AccessError::ProtectedMode);
         }
         if is_probe(path) {
             return Ok(());
         }
         let has_certificate = match self.protection {
-            Protection::Plain if settings.tls.covers_http() => return Err(Refusal::NoTls),
-            Protection::Plain => false,
+            Transport::Plain if settings.tls.covers_http() => return Err(AccessError::NoTls),
+            Transport::Plain => false,
             // Check the expiry here, because resuming a TLS session does not verify the certificate again.
-            Protection::Tls { certificate_expires } => {
+            Transport::Tls { certificate_expires } => {
                 certificate_expires.is_some_and(|at| seconds_left(at) >= 0)
             }
         };
@@ -161,9 +161,9 @@ impl Connection<'_> {
         if has_certificate {
             Ok(())
         } else if !is_public && access::relies_on_certificates(&settings, acl) {
-            Err(Refusal::OnlyCertificates)
+            Err(AccessError::OnlyCertificates)
         } else if settings.tls.covers_http() && settings.tls.options.http_needs_certificate() {
-            Err(Refusal::NoCertificate)
+            Err(AccessError::NoCertificate)
         } else {
             Ok(())
         }
@@ -171,28 +171,28 @@ impl Connection<'_> {
 }
 
 /// A response after which the connection is closed.
-struct Last(Box<Response>);
+struct FinalResponse(Box<Response>);
 
-impl Last {
-    fn new(mut response: Response) -> Last {
+impl FinalResponse {
+    fn new(mut response: Response) -> FinalResponse {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-        Last(Box::new(response))
+        FinalResponse(Box::new(response))
     }
 
-    fn text(status: StatusCode, line: &str) -> Last {
-        Last::new(text(status, line))
+    fn text(status: StatusCode, line: &str) -> FinalResponse {
+        FinalResponse::new(text(status, line))
     }
 }
 
-async fn read_body(body: Incoming) -> Result<Bytes, Last> {
-    let too_large = || Last::text(StatusCode::PAYLOAD_TOO_LARGE, "The request body is too large.");
+async fn read_body(body: Incoming) -> Result<Bytes, FinalResponse> {
+    let too_large = || FinalResponse::text(StatusCode::PAYLOAD_TOO_LARGE, "The request body is too large.");
     if body.size_hint().lower() > BODY_BYTES_MAX as u64 {
         return Err(too_large());
     }
     match timeout(READ_TIMEOUT, Limited::new(body, BODY_BYTES_MAX).collect()).await {
         Ok(Ok(body)) => Ok(body.to_bytes()),
         Ok(Err(error)) if error.is::<LengthLimitError>() => Err(too_large()),
-        Ok(Err(_)) => Err(Last::text(StatusCode::BAD_REQUEST, "The request body is incomplete.")),
-        Err(_) => Err(Last::text(StatusCode::REQUEST_TIMEOUT, "Timed out waiting for the request body.")),
+        Ok(Err(_)) => Err(FinalResponse::text(StatusCode::BAD_REQUEST, "The request body is incomplete.")),
+        Err(_) => Err(FinalResponse::text(StatusCode::REQUEST_TIMEOUT, "Timed out waiting for the request body.")),
     }
 }

@@ -19,7 +19,7 @@ const ELECTION_MS: i64 = 5_000;
 
 /// Why a probe fails.
 #[derive(Debug, thiserror::Error)]
-enum Obstacle {
+enum ProbeFailure {
     #[error("{}", .0.describe(clock::steady_ms()))]
     Stalled(Stall),
     #[error("the node is shutting down")]
@@ -60,12 +60,12 @@ enum Obstacle {
     DiskFailed,
 }
 
-impl From<WriteRefusal> for Obstacle {
-    fn from(refusal: WriteRefusal) -> Obstacle {
+impl From<WriteRefusal> for ProbeFailure {
+    fn from(refusal: WriteRefusal) -> ProbeFailure {
         match refusal {
-            WriteRefusal::DiskFailed => Obstacle::DiskFailed,
-            WriteRefusal::TooFewReplicas => Obstacle::TooFewReplicas,
-            WriteRefusal::ReadOnly => Obstacle::NoMaster,
+            WriteRefusal::DiskFailed => ProbeFailure::DiskFailed,
+            WriteRefusal::TooFewReplicas => ProbeFailure::TooFewReplicas,
+            WriteRefusal::ReadOnly => ProbeFailure::NoMaster,
         }
     }
 }
@@ -102,84 +102,84 @@ pub(crate) fn primary(server: &Server) -> Response {
 /// Answers `/replica`: the node is a replica, and ready.
 pub(crate) fn replica(server: &Server) -> Response {
     if !server.replication.is_replica() {
-        return verdict(Err(Obstacle::NoReplica));
+        return verdict(Err(ProbeFailure::NoReplica));
     }
     verdict(check_node(server).and_then(|()| check_cluster(server.cluster.as_deref())))
 }
 
-fn check_primary(server: &Server) -> Result<(), Obstacle> {
+fn check_primary(server: &Server) -> Result<(), ProbeFailure> {
     if server.replication.is_replica() || server.sentinel.is_some() {
-        return Err(Obstacle::NoMaster);
+        return Err(ProbeFailure::NoMaster);
     }
     if server.data.loading().get() != Loading::No {
-        return Err(Obstacle::Loading);
+        return Err(ProbeFailure::Loading);
     }
     check_role_is_kept(server)?;
     check_cluster(server.cluster.as_deref())?;
     if let Some(routing) = server.cluster.as_ref().map(|cluster| cluster.routing())
         && protocol::Slot::all().all(|slot| routing.owner_index(slot) != Some(routing.me))
     {
-        return Err(Obstacle::NoSlots);
+        return Err(ProbeFailure::NoSlots);
     }
     Ok(check_writes(server)?)
 }
 
 /// Fails if writes wait because this master is losing its role, or may have lost it.
-fn check_role_is_kept(server: &Server) -> Result<(), Obstacle> {
+fn check_role_is_kept(server: &Server) -> Result<(), ProbeFailure> {
     for (owner, obstacle) in [
-        (HoldOwner::Shutdown, Obstacle::ShuttingDown),
-        (HoldOwner::Failover, Obstacle::FailingOver),
-        (HoldOwner::Lease, Obstacle::NoLease),
-        (HoldOwner::Members, Obstacle::NoLease),
+        (HoldOwner::Shutdown, ProbeFailure::ShuttingDown),
+        (HoldOwner::Failover, ProbeFailure::FailingOver),
+        (HoldOwner::Lease, ProbeFailure::NoLease),
+        (HoldOwner::Members, ProbeFailure::NoLease),
     ] {
         if server.data.holds().is_in_effect(owner) {
             return Err(obstacle);
         }
     }
     if server.replication.watched().is_some_and(|watched| watched.may_be_replaced()) {
-        return Err(Obstacle::UnconfirmedRole);
+        return Err(ProbeFailure::UnconfirmedRole);
     }
     // Use a fixed threshold, because stock Sentinels do not tell a server how long they wait before a failover.
     let is_stuck = |stall: &Stall| {
         server.stalls.service() >= ServiceLevel::Withdrawn && clock::steady_ms() - stall.since_ms >= STUCK_AFTER_MS
     };
-    server.stalls.check().filter(is_stuck).map_or(Ok(()), |stall| Err(Obstacle::Stalled(stall)))
+    server.stalls.check().filter(is_stuck).map_or(Ok(()), |stall| Err(ProbeFailure::Stalled(stall)))
 }
 
-fn verdict(result: Result<(), Obstacle>) -> Response {
+fn verdict(result: Result<(), ProbeFailure>) -> Response {
     match result {
         Ok(()) => text(StatusCode::OK, "ok"),
         Err(obstacle) => text(StatusCode::SERVICE_UNAVAILABLE, &obstacle.to_string()),
     }
 }
 
-fn check_stall(stalls: &Stalls) -> Result<(), Obstacle> {
+fn check_stall(stalls: &Stalls) -> Result<(), ProbeFailure> {
     let Some(stall) = stalls.check() else { return Ok(()) };
     let counts = stall.cause == StallCause::DiskFailed
         || stalls.service() >= ServiceLevel::Withdrawn
         || clock::steady_ms() - stall.since_ms >= STUCK_AFTER_MS;
-    if counts { Err(Obstacle::Stalled(stall)) } else { Ok(()) }
+    if counts { Err(ProbeFailure::Stalled(stall)) } else { Ok(()) }
 }
 
-fn check_node(server: &Server) -> Result<(), Obstacle> {
+fn check_node(server: &Server) -> Result<(), ProbeFailure> {
     if server.shutdown.is_asked() {
-        return Err(Obstacle::ShuttingDown);
+        return Err(ProbeFailure::ShuttingDown);
     }
     if server.data.loading().is_alone() {
-        return Err(Obstacle::Loading);
+        return Err(ProbeFailure::Loading);
     }
     if server.data.busy().is_any() {
-        return Err(Obstacle::BusyScript);
+        return Err(ProbeFailure::BusyScript);
     }
     check_stall(&server.stalls)?;
     if server.data.is_indexing_after_load() {
-        return Err(Obstacle::Indexing);
+        return Err(ProbeFailure::Indexing);
     }
     if server.replication.is_replica() {
         return check_replica(&server.replication, &server.data, &server.stalls, &server.settings());
     }
     let is_holding = server.replication.watched().is_some_and(|watched| watched.is_holding());
-    if is_holding { Err(Obstacle::UnconfirmedRole) } else { Ok(()) }
+    if is_holding { Err(ProbeFailure::UnconfirmedRole) } else { Ok(()) }
 }
 
 /// A replica that has lost its master stays ready for as long as a failover may take. Otherwise, all replicas would go
@@ -189,18 +189,18 @@ fn check_replica(
     data: &Dataset,
     stalls: &Stalls,
     settings: &Settings,
-) -> Result<(), Obstacle> {
+) -> Result<(), ProbeFailure> {
     match replication.link_state() {
         LinkState::Up => return Ok(()),
-        LinkState::Sync => return Err(Obstacle::Syncing),
+        LinkState::Sync => return Err(ProbeFailure::Syncing),
         LinkState::Down | LinkState::Connecting | LinkState::Handshake => {}
     }
     let standing = replication.standing();
     if standing.has_failed {
-        return Err(Obstacle::CannotApply);
+        return Err(ProbeFailure::CannotApply);
     }
     if standing.master_lost_data {
-        return Err(Obstacle::MasterLostData);
+        return Err(ProbeFailure::MasterLostData);
     }
     let down_since_ms = replication.link_down_since_ms();
     let has_data = down_since_ms > 0 && !data.history().is_unknown();
@@ -208,7 +208,7 @@ fn check_replica(
     if has_data && awaits_failover && settings.replica_serve_stale_data {
         Ok(())
     } else {
-        Err(Obstacle::LinkDown)
+        Err(ProbeFailure::LinkDown)
     }
 }
 
@@ -223,12 +223,12 @@ fn failover_ms(stalls: &Stalls, settings: &Settings) -> i64 {
     }
 }
 
-fn check_cluster(cluster: Option<&Cluster>) -> Result<(), Obstacle> {
+fn check_cluster(cluster: Option<&Cluster>) -> Result<(), ProbeFailure> {
     let Some(cluster) = cluster else { return Ok(()) };
     let routing = cluster.routing();
     // Without `cluster-require-full-coverage`, the state can be ok although no slot is served.
     if protocol::Slot::all().all(|slot| routing.owner_index(slot).is_none()) {
-        return Err(Obstacle::NoCluster);
+        return Err(ProbeFailure::NoCluster);
     }
-    if routing.state_ok { Ok(()) } else { Err(Obstacle::ClusterDown) }
+    if routing.state_ok { Ok(()) } else { Err(ProbeFailure::ClusterDown) }
 }

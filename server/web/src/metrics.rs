@@ -1,6 +1,6 @@
 //! `/metrics` and `/figures`: this node's metrics in Prometheus format and as JSON.
 
-use crate::access::{self, Refusal};
+use crate::access::{self, AccessError};
 use crate::gzip::Encoding;
 use crate::message::{Request, Response, json, text};
 use crate::prometheus;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use tokio::sync::Mutex;
 
 /// Answers `/metrics`. With `http-metrics-login`, it needs a user who may run INFO.
-pub(crate) async fn prometheus(server: &Arc<Server>, request: &Request) -> Result<Response, Refusal> {
+pub(crate) async fn prometheus(server: &Arc<Server>, request: &Request) -> Result<Response, AccessError> {
     if server.settings().http_metrics_login {
         let user = access::basic_user(server, request).await?;
         access::check(server, request, &user, &["INFO"])?;
@@ -27,7 +27,7 @@ pub(crate) async fn prometheus(server: &Arc<Server>, request: &Request) -> Resul
 }
 
 /// Answers `/figures`. It shows more than `/metrics`, such as paths, so it always needs a user who may run INFO.
-pub(crate) async fn figures(server: &Arc<Server>, request: &Request) -> Result<Response, Refusal> {
+pub(crate) async fn figures(server: &Arc<Server>, request: &Request) -> Result<Response, AccessError> {
     let wants_login = server.settings().http_metrics_login || request.headers.contains_key("authorization");
     let user = match access::anonymous(&server.acl).filter(|_| !wants_login) {
         Some(user) => user,

@@ -18,7 +18,7 @@ const BURST_MS: i64 = 500;
 const WAIT_MAX_MS: i64 = 1000;
 
 /// The open connections. `H` is a handle that can close one.
-pub(crate) struct Peers<H> {
+pub(crate) struct PeerLimiter<H> {
     connections: HashMap<u64, Connection<H>>,
     /// For each recently active address, the time at which its rate limit bucket has drained.
     busy_until_ms: HashMap<IpAddr, i64>,
@@ -31,9 +31,9 @@ struct Connection<H> {
     handle: H,
 }
 
-impl<H> Peers<H> {
-    pub(crate) fn new() -> Peers<H> {
-        Peers { connections: HashMap::new(), busy_until_ms: HashMap::new() }
+impl<H> PeerLimiter<H> {
+    pub(crate) fn new() -> PeerLimiter<H> {
+        PeerLimiter { connections: HashMap::new(), busy_until_ms: HashMap::new() }
     }
 
     /// Adds a connection. Returns the one that must be closed to make room, if any.
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn the_address_with_most_connections_loses_its_idlest_one() {
-        let mut peers = Peers::new();
+        let mut peers = PeerLimiter::new();
         assert_eq!(peers.open(0, QUIET.into(), 0, 0), None);
         for id in 1..CONNECTIONS_MAX as u64 {
             assert_eq!(peers.open(id, CROWDED.into(), id, id as i64), None);
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn requests_of_an_address_wait_after_a_burst_and_are_then_refused() {
-        let mut peers = Peers::new();
+        let mut peers = PeerLimiter::new();
         peers.open(1, CROWDED.into(), (), 0);
         peers.open(2, QUIET.into(), (), 0);
         let waits: Vec<_> =

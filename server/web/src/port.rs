@@ -1,7 +1,7 @@
 //! The `http` thread, which accepts connections and serves each in a task.
 
 use crate::connection::{self, Shared};
-use crate::peers::Peers;
+use crate::peers::PeerLimiter;
 use crate::router::Router;
 use config::Settings;
 use node::Server;
@@ -45,7 +45,7 @@ pub fn start_if_needed(server: &Arc<Server>) -> io::Result<()> {
 
 async fn accept_forever(server: Arc<Server>) {
     let shared =
-        Arc::new(Shared { router: Router::new(server.clone()), server, peers: Mutex::new(Peers::new()) });
+        Arc::new(Shared { router: Router::new(server.clone()), server, peers: Mutex::new(PeerLimiter::new()) });
     for id in 0.. {
         match shared.server.http_listeners.next().await {
             Ok(HttpEvent::Connection(stream, peer)) => open(&shared, id, stream, peer),

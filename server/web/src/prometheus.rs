@@ -22,7 +22,7 @@ const LABEL_BYTES_MAX: usize = 256;
 
 /// Renders a group of metrics.
 pub(crate) fn text_of(figures: &impl Group) -> String {
-    let mut writer = Metrics::default();
+    let mut writer = PrometheusWriter::default();
     figures.show(&mut writer);
     let (name, help) = OMITTED_METRIC;
     let omitted = writer.omitted;
@@ -31,7 +31,7 @@ pub(crate) fn text_of(figures: &impl Group) -> String {
 }
 
 #[derive(Default)]
-struct Metrics {
+struct PrometheusWriter {
     /// The output, buffered per metric. A metric's samples must be contiguous, but they arrive grouped by command or
     /// user.
     families: Vec<Family>,
@@ -86,7 +86,7 @@ impl Family {
     }
 }
 
-impl Metrics {
+impl PrometheusWriter {
     fn family(&mut self, name: Cow<'static, str>, kind: MetricKind, help: &str) -> &mut Family {
         let position = *self.positions.entry(name.clone()).or_insert_with(|| {
             let kind = kind.name();
@@ -187,7 +187,7 @@ fn shortened(text: &str) -> Cow<'_, str> {
         .into()
 }
 
-impl View for Metrics {
+impl View for PrometheusWriter {
     fn wants(&self, _: &Figure) -> bool {
         true
     }

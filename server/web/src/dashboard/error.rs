@@ -1,6 +1,6 @@
 //! Dashboard request errors. The messages are shown to the user.
 
-use crate::access::Refusal;
+use crate::access::AccessError;
 use crate::message::{Response, text};
 use client::{Address, ClientError};
 use hyper::StatusCode;
@@ -24,7 +24,7 @@ pub(super) enum Error {
     #[error("The request body is invalid: {0}.")]
     InvalidBody(serde_json::Error),
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Refused(#[from] AccessError),
     #[error("The dashboard connects to the node as a client, so it needs port or tls-port.")]
     NoPort,
     #[error(

@@ -1,7 +1,7 @@
 //! Starts a manual failover. The dashboard observes the result through its regular polling.
 
 use super::error::Error;
-use super::watches::{Purpose, Watch};
+use super::pollers::{CommandKind, Poller};
 use serde::Deserialize;
 use survey::Role;
 
@@ -14,20 +14,20 @@ pub(super) struct Failover {
 }
 
 /// Starts the failover. Fails if the nodes' roles have changed since the user saw them.
-pub(super) async fn start(watch: &Watch, failover: Failover) -> Result<(), Error> {
-    let overview = watch.overview(survey::Request::default()).await?;
+pub(super) async fn start(poller: &Poller, failover: Failover) -> Result<(), Error> {
+    let overview = poller.overview(survey::Request::default()).await?;
     let is = |node: &survey::Node, role, address: &String| node.role == role && node.address == *address;
     let has_master =
         |shard: &&survey::Shard| shard.nodes.iter().any(|node| is(node, Role::Master, &failover.master));
     let shard = overview.shards.iter().find(has_master).ok_or(Error::RolesChanged)?;
     if let Some(name) = &shard.name {
-        return watch
-            .call(Purpose::Failover, watch.seed().clone(), &["SENTINEL", "FAILOVER", name, "COORDINATED"])
+        return poller
+            .call(CommandKind::Failover, poller.seed().clone(), &["SENTINEL", "FAILOVER", name, "COORDINATED"])
             .await
             .map(drop);
     }
     let replica =
         failover.replica.and_then(|named| shard.nodes.iter().find(|node| is(node, Role::Replica, &named)));
     let address = replica.ok_or(Error::RolesChanged)?.target.clone().ok_or(Error::UnknownNode)?;
-    watch.call(Purpose::Failover, address, &["CLUSTER", "FAILOVER"]).await.map(drop)
+    poller.call(CommandKind::Failover, address, &["CLUSTER", "FAILOVER"]).await.map(drop)
 }

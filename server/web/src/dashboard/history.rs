@@ -1,7 +1,7 @@
 //! Fetches the history of any node with INFO HISTORY.
 
 use super::error::Error;
-use super::watches::{Purpose, Watch};
+use super::pollers::{CommandKind, Poller};
 use stats::READINGS_MAX;
 use std::collections::BTreeMap;
 
@@ -12,11 +12,11 @@ const FIELDS_MAX: usize = 32;
 type Fields = BTreeMap<String, f64>;
 
 /// Returns the samples of the node that has this address, oldest first. Stock nodes have none.
-pub(super) async fn fetch(watch: &Watch, named: &str) -> Result<Vec<Fields>, Error> {
-    let overview = watch.overview(survey::Request::default()).await?;
+pub(super) async fn fetch(poller: &Poller, named: &str) -> Result<Vec<Fields>, Error> {
+    let overview = poller.overview(survey::Request::default()).await?;
     let node = overview.servers().find(|node| node.address == named).ok_or(Error::UnknownNode)?;
     let address = node.target.clone().ok_or(Error::UnknownNode)?;
-    Ok(parse(&watch.call(Purpose::History, address, &["INFO", "history"]).await?.text()))
+    Ok(parse(&poller.call(CommandKind::History, address, &["INFO", "history"]).await?.text()))
 }
 
 /// Parses lines such as `sample0:age_ms=5000,keys=7`.

@@ -15,12 +15,12 @@ mod assets;
 mod origin;
 mod sessions;
 mod usage;
-mod watches;
+mod pollers;
 mod recorder;
 mod history;
 mod failover;
 
-use crate::access::{self, Refusal};
+use crate::access::{self, AccessError};
 use crate::message::{Request, Response, json};
 use acl::User;
 use error::Error;
@@ -36,7 +36,7 @@ use sessions::{Cookie, Login, Sessions};
 use std::sync::Arc;
 use std::time::Duration;
 use transport::ClientAuth;
-use watches::{Watch, Watches};
+use pollers::{Poller, Pollers};
 
 const TRACK_KEYS: &[&str] = &["hotkeys", "start"];
 
@@ -44,11 +44,11 @@ pub(crate) struct Dashboard {
     server: Arc<Server>,
     cookie: Cookie,
     sessions: Mutex<Sessions>,
-    watches: Mutex<Watches>,
+    pollers: Mutex<Pollers>,
 }
 
 /// The authenticated user behind a request.
-struct Visitor {
+struct DashboardUser {
     user: Arc<User>,
     /// `None` for the default user if it needs no password.
     login: Option<Login>,
@@ -73,7 +73,7 @@ impl Dashboard {
     pub(crate) fn start(server: Arc<Server>) -> Arc<Dashboard> {
         let cookie = Cookie::of_process(&server.run_id);
         let dashboard =
-            Arc::new(Dashboard { server, cookie, sessions: Mutex::default(), watches: Mutex::default() });
+            Arc::new(Dashboard { server, cookie, sessions: Mutex::default(), pollers: Mutex::default() });
         tokio::spawn(dashboard.clone().cron());
         dashboard
     }
@@ -84,7 +84,7 @@ impl Dashboard {
             let now_ms = clock::steady_ms();
             recorder.record(&self.server, now_ms);
             self.sessions.lock().retain(now_ms, |login| self.user_of(login).is_some());
-            self.watches.lock().close_idle(now_ms);
+            self.pollers.lock().close_idle(now_ms);
             tokio::time::sleep(Duration::from_millis(stats::HISTORY_PERIOD_MS)).await;
         }
     }
@@ -164,21 +164,21 @@ impl Dashboard {
         user.rules().needs_no_password && settings.tls.port != 0 && clients_need_one && !visitors_need_one
     }
 
-    fn visitor(&self, request: &Request) -> Result<Visitor, Error> {
+    fn visitor(&self, request: &Request) -> Result<DashboardUser, Error> {
         let now_ms = clock::steady_ms();
         let login =
             self.cookie.secrets(request).find_map(|secret| self.sessions.lock().find(&secret, now_ms));
         let logged_in =
-            login.and_then(|login| Some(Visitor { user: self.user_of(&login)?, login: Some(login) }));
+            login.and_then(|login| Some(DashboardUser { user: self.user_of(&login)?, login: Some(login) }));
         let anonymous = || {
             let user = access::anonymous(&self.server.acl).filter(|user| !self.evades_certificates(user))?;
-            Some(Visitor { user, login: None })
+            Some(DashboardUser { user, login: None })
         };
-        Ok(logged_in.or_else(anonymous).ok_or(Refusal::NoLogin)?)
+        Ok(logged_in.or_else(anonymous).ok_or(AccessError::NoLogin)?)
     }
 
     fn account(&self, request: &Request) -> Result<Response, Error> {
-        let Visitor { user, login } = self.visitor(request)?;
+        let DashboardUser { user, login } = self.visitor(request)?;
         let account = json!({
             "user": String::from_utf8_lossy(&user.name),
             "has_session": login.is_some(),
@@ -190,18 +190,18 @@ impl Dashboard {
 
     /// Returns the user's poller, if the user may run `commands` on this node. Denials are not logged, because the
     /// dashboard repeats its requests.
-    fn watch(&self, request: &Request, visitor: Visitor, commands: &[&[&str]]) -> Result<Arc<Watch>, Error> {
+    fn poller(&self, request: &Request, visitor: DashboardUser, commands: &[&[&str]]) -> Result<Arc<Poller>, Error> {
         if let Some(denied) = commands.iter().find(|words| !access::is_allowed(&visitor.user, words)) {
-            return Err(Refusal::NoPermission(denied.join(" ").to_uppercase()).into());
+            return Err(AccessError::NoPermission(denied.join(" ").to_uppercase()).into());
         }
-        let viewpoint = watches::Viewpoint::new(
+        let poller_config = pollers::PollerConfig::new(
             &self.server.settings(),
             &self.server.tls,
             request.local.ip(),
             &visitor.user,
             visitor.login,
         )?;
-        self.watches.lock().of(viewpoint, clock::steady_ms())
+        self.pollers.lock().of(poller_config, clock::steady_ms())
     }
 
     async fn overview(&self, request: &Request, details: survey::Request) -> Result<Response, Error> {
@@ -210,29 +210,29 @@ impl Dashboard {
         commands.extend(details.clients.then_some(&["client", "list"][..]));
         commands.extend(details.hot_slots.then_some(&["cluster", "slot-stats"][..]));
         commands.extend(details.hot_keys.then_some(&["hotkeys", "get"][..]));
-        let watch = self.watch(request, self.visitor(request)?, &commands)?;
-        Ok(json(StatusCode::OK, &*watch.overview(details).await?))
+        let poller = self.poller(request, self.visitor(request)?, &commands)?;
+        Ok(json(StatusCode::OK, &*poller.overview(details).await?))
     }
 
     async fn history(&self, request: &Request) -> Result<Response, Error> {
-        let watch = self.watch(request, self.visitor(request)?, &[&["info"]])?;
+        let poller = self.poller(request, self.visitor(request)?, &[&["info"]])?;
         let address = named_node(request).ok_or(Error::UnknownNode)?;
-        Ok(json(StatusCode::OK, &history::fetch(&watch, &address).await?))
+        Ok(json(StatusCode::OK, &history::fetch(&poller, &address).await?))
     }
 
     /// Handles `/api/memory`. Each measured node checks permissions itself, because this node may be a Sentinel, which
     /// has no SCAN.
     async fn memory(&self, request: &Request) -> Result<Response, Error> {
-        let watch = self.watch(request, self.visitor(request)?, &[&["info"]])?;
+        let poller = self.poller(request, self.visitor(request)?, &[&["info"]])?;
         if request.method == Method::POST {
             let action: MemoryAction = body_of(request)?;
             match action {
-                MemoryAction::Sample => watch.measure_memory(false).await?,
-                MemoryAction::Full => watch.measure_memory(true).await?,
-                MemoryAction::Stop => watch.measurement.lock().stop(),
+                MemoryAction::Sample => poller.measure_memory(false).await?,
+                MemoryAction::Full => poller.measure_memory(true).await?,
+                MemoryAction::Stop => poller.measurement.lock().stop(),
             }
         }
-        let measurement = watch.measurement.lock();
+        let measurement = poller.measurement.lock();
         let state = measurement.state.lock();
         Ok(json(StatusCode::OK, &*state))
     }
@@ -240,7 +240,7 @@ impl Dashboard {
     async fn track_keys(&self, request: &Request) -> Result<Response, Error> {
         let visitor = self.visitor(request)?;
         access::check(&self.server, request, &visitor.user, TRACK_KEYS)?;
-        self.watch(request, visitor, &[&["info"]])?.track_keys(named_node(request)).await?;
+        self.poller(request, visitor, &[&["info"]])?.track_keys(named_node(request)).await?;
         Ok(json(StatusCode::ACCEPTED, &json!({ "seconds": survey::KEY_TRACKING_S })))
     }
 
@@ -258,8 +258,8 @@ impl Dashboard {
         let visitor = self.visitor(request)?;
         let command = self.failover_command().ok_or(Error::NoFailover)?;
         access::check(&self.server, request, &visitor.user, command)?;
-        let watch = self.watch(request, visitor, &[&["info"]])?;
-        failover::start(&watch, body_of(request)?).await?;
+        let poller = self.poller(request, visitor, &[&["info"]])?;
+        failover::start(&poller, body_of(request)?).await?;
         Ok(json(StatusCode::ACCEPTED, &json!({})))
     }
 }

@@ -9,12 +9,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use survey::{MONITORING_COMMANDS, REDIRECTS};
 
 /// A cumulative latency histogram: maps a duration in microseconds to the number of calls that took at most that long.
-type Calls = BTreeMap<u64, u64>;
+type LatencyHistogram = BTreeMap<u64, u64>;
 
 #[derive(Default)]
 pub(super) struct Recorder {
     /// The histogram at the previous sample.
-    calls: Option<Calls>,
+    calls: Option<LatencyHistogram>,
 }
 
 impl Recorder {
@@ -62,9 +62,9 @@ fn traffic(server: &Server) -> Traffic {
     }
 }
 
-fn calls(stats: &Stats) -> Calls {
+fn calls(stats: &Stats) -> LatencyHistogram {
     let commands = table().each().filter(|command| !MONITORING_COMMANDS.contains(&&*command.full_name));
-    let mut sums = Calls::new();
+    let mut sums = LatencyHistogram::new();
     for (micros, calls) in
         commands.filter_map(|command| stats.times(command.id)).flat_map(|times| times.all_doublings())
     {
@@ -74,7 +74,7 @@ fn calls(stats: &Stats) -> Calls {
 }
 
 /// Returns the p99 latency between two samples, or `None` if no command ran.
-fn p99_micros(earlier: &Calls, later: &Calls) -> Option<u64> {
+fn p99_micros(earlier: &LatencyHistogram, later: &LatencyHistogram) -> Option<u64> {
     let recent = later
         .iter()
         .map(|(micros, calls)| (*micros, calls.saturating_sub(*earlier.get(micros).unwrap_or(&0))));
@@ -88,10 +88,10 @@ mod tests {
 
     #[test]
     fn p99_is_that_of_the_calls_between_two_readings() {
-        let calls = |counts: [u64; 3]| Calls::from_iter([1, 8, 66].into_iter().zip(counts));
+        let calls = |counts: [u64; 3]| LatencyHistogram::from_iter([1, 8, 66].into_iter().zip(counts));
         let earlier = calls([0, 0, 500]);
         assert_eq!(p99_micros(&earlier, &earlier), None);
         assert_eq!(p99_micros(&earlier, &calls([98, 99, 600])), Some(8));
-        assert_eq!(p99_micros(&Calls::new(), &earlier), Some(66));
+        assert_eq!(p99_micros(&LatencyHistogram::new(), &earlier), Some(66));
     }
 }

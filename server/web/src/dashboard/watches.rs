@@ -20,9 +20,9 @@ use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use transport::rustls::ClientConfig;
 
-const WATCHES_MAX: usize = 8;
+const POLLERS_MAX: usize = 8;
 /// A `nopass` user can log in with any password, so without this limit one user could occupy all pollers.
-const WATCHES_PER_USER_MAX: usize = 3;
+const POLLERS_PER_USER_MAX: usize = 3;
 /// The minimum idle time before a poller can be replaced by another one for the same user. This lets an open tab keep
 /// its poller, and limits password guessing against other nodes.
 const KEPT_MS: i64 = 5000;
@@ -31,11 +31,11 @@ const IDLE_MS_MAX: i64 = 20_000;
 /// How long an overview is cached. The dashboard polls once a second.
 const FRESH_MS: i64 = 800;
 /// How long a poll waits for the nodes. Late replies are included in the next poll.
-const PATIENCE: Duration = Duration::from_secs(1);
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The user and the connection settings of a survey. If any of them changes, earlier results are discarded.
-pub(super) struct Viewpoint {
+pub(super) struct PollerConfig {
     user: Box<[u8]>,
     password: Option<String>,
     rules: Arc<Rules>,
@@ -47,7 +47,7 @@ pub(super) struct Viewpoint {
     tls: Option<Arc<ClientConfig>>,
 }
 
-impl Viewpoint {
+impl PollerConfig {
     /// `ip` is the local address of the HTTP connection. The client port is bound to the same addresses.
     pub(super) fn new(
         settings: &Settings,
@@ -55,7 +55,7 @@ impl Viewpoint {
         ip: IpAddr,
         user: &User,
         login: Option<Login>,
-    ) -> Result<Viewpoint, Error> {
+    ) -> Result<PollerConfig, Error> {
         // Use the same transport as inter-node connections, because that determines which ports the other nodes
         // announce.
         let uses_tls = settings.tls.port != 0 && (settings.port == 0 || settings.tls.connects_to_others());
@@ -63,7 +63,7 @@ impl Viewpoint {
         if port == 0 {
             return Err(Error::NoPort);
         }
-        Ok(Viewpoint {
+        Ok(PollerConfig {
             user: user.name.to_vec().into(),
             password: login.map(|login| login.password),
             rules: user.rules(),
@@ -81,12 +81,12 @@ impl Viewpoint {
         survey::Request { p99: self.may_see_p99, setup: self.may_see_setup, ..details }
     }
 
-    fn has_login_of(&self, other: &Viewpoint) -> bool {
+    fn has_login_of(&self, other: &PollerConfig) -> bool {
         self.user == other.user && self.password == other.password
     }
 
-    fn has_settings_of(&self, other: &Viewpoint) -> bool {
-        let tls = |viewpoint: &Viewpoint| viewpoint.tls.as_ref().map(Arc::as_ptr);
+    fn has_settings_of(&self, other: &PollerConfig) -> bool {
+        let tls = |poller_config: &PollerConfig| poller_config.tls.as_ref().map(Arc::as_ptr);
         Arc::ptr_eq(&self.rules, &other.rules)
             && (self.seed.port, &self.bind, tls(self)) == (other.seed.port, &other.bind, tls(other))
     }
@@ -109,24 +109,24 @@ impl Viewpoint {
 
 /// The pollers and their last use times, least recently used first.
 #[derive(Default)]
-pub(super) struct Watches(Vec<(Arc<Watch>, i64)>);
+pub(super) struct Pollers(Vec<(Arc<Poller>, i64)>);
 
-impl Watches {
+impl Pollers {
     /// Returns the poller for these credentials and settings, creating it if necessary.
-    pub(super) fn of(&mut self, viewpoint: Viewpoint, now_ms: i64) -> Result<Arc<Watch>, Error> {
-        let at = self.0.iter().position(|(watch, _)| watch.viewpoint.has_login_of(&viewpoint));
+    pub(super) fn of(&mut self, poller_config: PollerConfig, now_ms: i64) -> Result<Arc<Poller>, Error> {
+        let at = self.0.iter().position(|(poller, _)| poller.poller_config.has_login_of(&poller_config));
         let old =
-            at.map(|at| self.0.remove(at).0).filter(|watch| watch.viewpoint.has_settings_of(&viewpoint));
+            at.map(|at| self.0.remove(at).0).filter(|poller| poller.poller_config.has_settings_of(&poller_config));
         let own: Vec<usize> =
-            (0..self.0.len()).filter(|&at| self.0[at].0.viewpoint.user == viewpoint.user).collect();
-        if own.len() == WATCHES_PER_USER_MAX && now_ms - self.0[own[0]].1 >= KEPT_MS {
+            (0..self.0.len()).filter(|&at| self.0[at].0.poller_config.user == poller_config.user).collect();
+        if own.len() == POLLERS_PER_USER_MAX && now_ms - self.0[own[0]].1 >= KEPT_MS {
             self.0.remove(own[0]);
-        } else if own.len() == WATCHES_PER_USER_MAX || self.0.len() == WATCHES_MAX {
+        } else if own.len() == POLLERS_PER_USER_MAX || self.0.len() == POLLERS_MAX {
             return Err(Error::TooManyLogins);
         }
-        let watch = old.unwrap_or_else(|| Arc::new(Watch::new(viewpoint)));
-        self.0.push((watch.clone(), now_ms));
-        Ok(watch)
+        let poller = old.unwrap_or_else(|| Arc::new(Poller::new(poller_config)));
+        self.0.push((poller.clone(), now_ms));
+        Ok(poller)
     }
 
     pub(super) fn close_idle(&mut self, now_ms: i64) {
@@ -135,22 +135,22 @@ impl Watches {
 }
 
 /// One login's connections to the nodes, and its cached poll results.
-pub(super) struct Watch {
-    viewpoint: Viewpoint,
-    polls: Arc<Mutex<Polls>>,
-    /// One lock per [`Purpose`], held while a command of that kind runs.
+pub(super) struct Poller {
+    poller_config: PollerConfig,
+    polls: Arc<Mutex<PollCache>>,
+    /// One lock per [`CommandKind`], held while a command of that kind runs.
     turns: [Arc<Mutex<()>>; 2],
     pub measurement: parking_lot::Mutex<Measurement>,
 }
 
 /// The kind of a single command. Each kind has its own lock, so a failover never waits for a slow history request.
 #[derive(Clone, Copy)]
-pub(super) enum Purpose {
+pub(super) enum CommandKind {
     History,
     Failover,
 }
 
-struct Polls {
+struct PollCache {
     survey: Survey,
     /// The last result of each kind of request.
     last: Vec<Poll>,
@@ -162,15 +162,15 @@ struct Poll {
     overview: Arc<Overview>,
 }
 
-impl Watch {
-    fn new(viewpoint: Viewpoint) -> Watch {
-        let mut survey = Survey::new(viewpoint.seed.clone(), viewpoint.auth());
-        if viewpoint.password.is_some() {
+impl Poller {
+    fn new(poller_config: PollerConfig) -> Poller {
+        let mut survey = Survey::new(poller_config.seed.clone(), poller_config.auth());
+        if poller_config.password.is_some() {
             survey = survey.without_login_at_replicas();
         }
-        let polls = Polls { survey, last: Vec::new() };
-        Watch {
-            viewpoint,
+        let polls = PollCache { survey, last: Vec::new() };
+        Poller {
+            poller_config,
             polls: Arc::new(Mutex::new(polls)),
             turns: Default::default(),
             measurement: Default::default(),
@@ -178,12 +178,12 @@ impl Watch {
     }
 
     pub(super) fn seed(&self) -> &Address {
-        &self.viewpoint.seed
+        &self.poller_config.seed
     }
 
     /// Polls the nodes, or returns a recent cached result.
     pub(super) async fn overview(&self, details: survey::Request) -> Result<Arc<Overview>, Error> {
-        let details = self.viewpoint.complete(details);
+        let details = self.poller_config.complete(details);
         let mut polls = self.polls.clone().lock_owned().await;
         let now_ms = clock::steady_ms();
         match polls.last.iter().find(|poll| poll.details == details && now_ms - poll.began_ms < FRESH_MS) {
@@ -194,7 +194,7 @@ impl Watch {
 
     /// Starts hot key tracking on all servers, or only on `node`.
     pub(super) async fn track_keys(&self, node: Option<String>) -> Result<(), Error> {
-        let details = self.viewpoint.complete(survey::Request { hot_keys: true, node, ..Default::default() });
+        let details = self.poller_config.complete(survey::Request { hot_keys: true, node, ..Default::default() });
         // Poll first, so that the survey has discovered the nodes.
         self.overview(survey::Request::default()).await?;
         let mut polls = self.polls.clone().lock_owned().await;
@@ -208,7 +208,7 @@ impl Watch {
     /// Starts measuring memory usage, for all keys if `is_full`, and otherwise for a sample.
     pub(super) async fn measure_memory(&self, is_full: bool) -> Result<(), Error> {
         let overview = self.overview(survey::Request::default()).await?;
-        self.measurement.lock().start(overview, self.viewpoint.auth(), is_full);
+        self.measurement.lock().start(overview, self.poller_config.auth(), is_full);
         Ok(())
     }
 
@@ -217,13 +217,13 @@ impl Watch {
     /// Requires: the address is the seed, or comes from an overview.
     pub(super) async fn call(
         &self,
-        purpose: Purpose,
+        purpose: CommandKind,
         address: Address,
         words: &[&str],
     ) -> Result<Value, Error> {
         let turn = self.turns[purpose as usize].clone().lock_owned().await;
         let words: Vec<String> = words.iter().map(|&word| word.to_owned()).collect();
-        let mut auth = self.viewpoint.auth();
+        let mut auth = self.poller_config.auth();
         auth.socket.timeouts = Timeouts { connect: Some(COMMAND_TIMEOUT), io: Some(COMMAND_TIMEOUT) };
         spawn_blocking(move || {
             let _turn = turn;
@@ -234,9 +234,9 @@ impl Watch {
     }
 }
 
-impl Polls {
+impl PollCache {
     fn poll(&mut self, details: survey::Request, now_ms: i64) -> Arc<Overview> {
-        let overview = Arc::new(self.survey.poll(&details, PATIENCE));
+        let overview = Arc::new(self.survey.poll(&details, POLL_TIMEOUT));
         self.last.retain(|poll| now_ms - poll.began_ms < FRESH_MS && poll.details != details);
         self.last.push(Poll { details, began_ms: now_ms, overview: overview.clone() });
         overview
@@ -252,9 +252,9 @@ mod tests {
         Arc::new(Rules::of_default())
     }
 
-    fn viewpoint(user: &str, password: &str, rules: &Arc<Rules>) -> Viewpoint {
+    fn poller_config(user: &str, password: &str, rules: &Arc<Rules>) -> PollerConfig {
         let (user, password) = (user.as_bytes().into(), Some(password.to_owned()));
-        Viewpoint {
+        PollerConfig {
             user,
             password,
             rules: rules.clone(),
@@ -268,19 +268,19 @@ mod tests {
 
     #[test]
     fn a_login_keeps_its_watch_until_its_rules_change() {
-        let mut watches = Watches::default();
+        let mut pollers = Pollers::default();
         let [old, new] = [(); 2].map(|()| rules());
         let [first, same, changed] =
-            [&old, &old, &new].map(|rules| watches.of(viewpoint("ada", "", rules), 0).unwrap());
+            [&old, &old, &new].map(|rules| pollers.of(poller_config("ada", "", rules), 0).unwrap());
         assert!(Arc::ptr_eq(&first, &same) && !Arc::ptr_eq(&first, &changed));
-        assert_eq!(watches.0.len(), 1);
+        assert_eq!(pollers.0.len(), 1);
     }
 
     #[test]
     fn watches_in_use_are_limited_and_never_replaced() {
-        let (mut watches, rules) = (Watches::default(), rules());
+        let (mut pollers, rules) = (Pollers::default(), rules());
         let mut admits =
-            |user, password, now_ms| watches.of(viewpoint(user, password, &rules), now_ms).is_ok();
+            |user, password, now_ms| pollers.of(poller_config(user, password, &rules), now_ms).is_ok();
         assert_eq!(
             ["a", "b", "c", "d"].map(|password| admits("ada", password, 0)),
             [true, true, true, false]
@@ -289,7 +289,7 @@ mod tests {
         assert_eq!(["d", "e", "f"].map(|password| admits("ada", password, KEPT_MS)), [true, true, false]);
         let others = ["1", "2", "3", "4", "5", "6"].map(|user| admits(user, "", KEPT_MS));
         assert_eq!(others, [true, true, true, true, true, false]);
-        watches.close_idle(KEPT_MS + IDLE_MS_MAX);
-        assert!(watches.0.is_empty());
+        pollers.close_idle(KEPT_MS + IDLE_MS_MAX);
+        assert!(pollers.0.is_empty());
     }
 }
