@@ -24,7 +24,7 @@ const BUILTIN: cli::Builtin = cli::Builtin {
 };
 
 /// The server's capabilities, for `balas check-move`.
-const ABILITIES: admin::Abilities = admin::Abilities {
+const ABILITIES: admin::ServerChecks = admin::ServerChecks {
     has_command: |name| command_table::table().find_full(name.as_bytes()).is_some(),
     needs_one_slot: process::review::needs_one_slot,
     may_replicate: process::review::may_replicate,

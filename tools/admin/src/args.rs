@@ -18,7 +18,7 @@ use common::approval::Consent;
 use std::path::PathBuf;
 
 pub(crate) use common::connection::{self, Login, Place, Seed, SentinelLogin};
-pub(crate) use local::{DEFAULT_DIR, FailoverTest, Folder, Run, Up};
+pub(crate) use local::{DEFAULT_DIR, FailoverTest, DownArgs, Run, Up};
 pub(crate) use sentinel::{
     SentinelCommand, SentinelFailover, SentinelFailoverTest, SentinelRecover, SentinelSeed,
 };
@@ -127,7 +127,7 @@ pub(crate) enum ClusterCommand {
         command: Vec<std::ffi::OsString>,
     },
     /// Stops the cluster in DIR
-    Down(Folder),
+    Down(DownArgs),
     /// Creates a cluster from running, empty nodes
     Create(Create),
     #[command(flatten)]
@@ -139,9 +139,9 @@ pub(crate) enum ClusterCommand {
     /// Performs a rolling restart or upgrade with your command, failing over each master first
     Restart(roles::Restart),
     /// Checks that all slots are covered and all nodes agree
-    Check(Inspect),
+    Check(InspectArgs),
     /// Shows each node's role, slots, memory usage, keys, hit rate and replication lag
-    Status(Inspect),
+    Status(InspectArgs),
     /// Runs smoke tests: cluster state, slot coverage, basic commands, latency and hit rate
     Test(Test),
     /// Kills a master of the cluster in DIR, measures the outage and restarts the node
@@ -151,7 +151,7 @@ pub(crate) enum ClusterCommand {
 }
 
 #[derive(Args)]
-pub(crate) struct Inspect {
+pub(crate) struct InspectArgs {
     /// The local deployment of `seed`. Set when the arguments are parsed.
     #[arg(skip)]
     pub folder: Option<::local::folder::DeploymentFolder>,

@@ -9,14 +9,14 @@ use crate::args::CheckMove;
 use client::printable;
 use common::parallel::in_parallel;
 use common::print_line;
-use inspect::{Weight, inspect};
+use inspect::{Severity, inspect};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use survey::{Error, Kind, Node, Role, Survey, by_text};
 
-pub use inspect::Abilities;
+pub use inspect::ServerChecks;
 
-pub(crate) fn run(args: &CheckMove, abilities: Abilities) -> Result<(), Error> {
+pub(crate) fn run(args: &CheckMove, abilities: ServerChecks) -> Result<(), Error> {
     let logins = args.login.load()?;
     let (mut nodes, mut findings, mut kinds) = (BTreeMap::<String, Node>::new(), Vec::new(), Vec::new());
     let mut seeds = vec![args.node.clone()];
@@ -24,7 +24,7 @@ pub(crate) fn run(args: &CheckMove, abilities: Abilities) -> Result<(), Error> {
         let (overview, doubt) = Survey::of_any(&seed, &logins)?;
         let is_empty = overview.servers().next().is_none();
         let doubt = doubt.map(|problem| problem.text).or(is_empty.then(|| "it lists no servers".into()));
-        findings.extend(doubt.map(|text| ((Weight::Unknown, text), seed.to_string())));
+        findings.extend(doubt.map(|text| ((Severity::Unknown, text), seed.to_string())));
         kinds.push(overview.kind);
         let new = overview.nodes().filter(|node| !nodes.contains_key(&node.address));
         for (node, report) in
@@ -36,7 +36,7 @@ pub(crate) fn run(args: &CheckMove, abilities: Abilities) -> Result<(), Error> {
             }
             if overview.kind == Kind::Standalone && report.has_sentinels {
                 let text = "it is monitored by Sentinels: pass a Sentinel's address to check them and their other masters";
-                findings.push(((Weight::Note, text.into()), node.address.clone()));
+                findings.push(((Severity::Note, text.into()), node.address.clone()));
                 kinds.push(Kind::Sentinel);
             }
             findings.extend(report.findings.into_iter().map(|finding| (finding, node.address.clone())));
@@ -56,7 +56,7 @@ pub(crate) fn run(args: &CheckMove, abilities: Abilities) -> Result<(), Error> {
 }
 
 /// Prints the report as JSON. The format is stable: fields may be added, but never changed.
-fn print_json(nodes: &BTreeMap<String, Node>, findings: &[((Weight, String), String)], can_move: bool) {
+fn print_json(nodes: &BTreeMap<String, Node>, findings: &[((Severity, String), String)], can_move: bool) {
     let of = |wanted| {
         let found = findings.iter().filter(|((weight, _), _)| *weight == wanted);
         Vec::from_iter(found.map(|((_, text), address)| json!({"address": address, "text": text})))
@@ -65,9 +65,9 @@ fn print_json(nodes: &BTreeMap<String, Node>, findings: &[((Weight, String), Str
     let report = json!({
         "can_move": can_move,
         "nodes": Vec::from_iter(nodes.values().map(node)),
-        "blockers": of(Weight::Blocker),
-        "not_checked": of(Weight::Unknown),
-        "notes": of(Weight::Note),
+        "blockers": of(Severity::Blocker),
+        "not_checked": of(Severity::Unknown),
+        "notes": of(Severity::Note),
     });
     print_line!("{report}");
 }
@@ -91,16 +91,16 @@ fn print_next_step(kinds: &[Kind], to_cluster: bool) {
     print_line!("Next: take a backup, and follow \"{section}\" in docs/tasks/migrating.md.");
 }
 
-fn verdict(worst: Option<Weight>) -> Result<(), Error> {
+fn verdict(worst: Option<Severity>) -> Result<(), Error> {
     let obstacle = match worst {
-        Some(Weight::Blocker) => {
+        Some(Severity::Blocker) => {
             "the deployment cannot be migrated as it is. Resolve the blockers and check again. A command counts \
              as used until CONFIG RESETSTAT or a restart"
         }
-        Some(Weight::Unknown) => {
+        Some(Severity::Unknown) => {
             "the check is incomplete. Run it again when all nodes are reachable, as a user with permission to run these commands"
         }
-        Some(Weight::Note) | None => return Ok(()),
+        Some(Severity::Note) | None => return Ok(()),
     };
     Err(Error::Unhealthy(obstacle.into()))
 }

@@ -10,12 +10,12 @@ use survey::table::{Align, Table, plural};
 pub(crate) const COPY_TIMEOUT_MS: u64 = 600_000;
 
 /// A node's address and its INFO, or `None` if it is unreachable.
-pub(crate) type Holder = (Address, Option<Info>);
+pub(crate) type ShardNodeInfo = (Address, Option<Info>);
 
 /// Shows which data each node keeps or loses, and asks for confirmation. Returns `None` for a dry run.
 pub(crate) fn approve(
     (address, info): (&Address, &Info),
-    others: &[Holder],
+    others: &[ShardNodeInfo],
     consent: Consent,
 ) -> Result<Option<Approval>, Error> {
     if info.is_loading() || info.text("master_sync_in_progress") == "1" {
@@ -66,7 +66,7 @@ pub(crate) fn lacks_copy(address: &Address, info: &Info, master: &Info) -> Optio
     (!has_copy).then(|| format!("{address} has not finished syncing"))
 }
 
-pub(crate) fn report(address: &Address, info: &Info, others: &[Holder]) {
+pub(crate) fn report(address: &Address, info: &Info, others: &[ShardNodeInfo]) {
     let copies = others.iter().filter(|(_, info)| info.is_some()).count();
     print_line!(
         "{address} is the master, with {}. {copies} of {} synced from it.",

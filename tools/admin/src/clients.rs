@@ -31,7 +31,7 @@ fn run(
     args: Vec<OsString>,
     client: impl FnOnce(Vec<OsString>, Option<&DeploymentFolder>) -> ExitCode,
 ) -> ExitCode {
-    let line = Line::read(command, args);
+    let line = ClientCommandLine::read(command, args);
     if line.asks_for_help {
         return program::print_help(command);
     }
@@ -56,7 +56,7 @@ fn run(
 
 /// Returns the local deployment that the client uses, if any, and the options that it needs for it.
 fn local_target(
-    line: &Line<'_>,
+    line: &ClientCommandLine<'_>,
     command: &Command,
 ) -> Result<(Option<DeploymentFolder>, Vec<String>), Error> {
     if let Some(dir) = &line.dir {
@@ -81,7 +81,7 @@ fn is_cli(command: &Command) -> bool {
 }
 
 #[derive(Default)]
-struct Line<'a> {
+struct ClientCommandLine<'a> {
     /// The arguments for the client.
     args: Vec<OsString>,
     dir: Option<PathBuf>,
@@ -92,10 +92,10 @@ struct Line<'a> {
     similar: Option<&'a str>,
 }
 
-impl Line<'_> {
+impl ClientCommandLine<'_> {
     /// Parses the options that precede the server command. Invalid options are passed on for the client to report.
-    fn read(command: &Command, args: Vec<OsString>) -> Line<'_> {
-        let mut line = Line::default();
+    fn read(command: &Command, args: Vec<OsString>) -> ClientCommandLine<'_> {
+        let mut line = ClientCommandLine::default();
         let mut rest = args.into_iter().peekable();
         // The words after --eval are keys, such as `visits:42`.
         let mut has_script = false;
@@ -194,7 +194,7 @@ mod tests {
             ("--cluster check a:1", "--cluster check a:1", None),
             ("- --raw=1 --dir", "- --raw=1 --dir", None),
         ] {
-            let line = Line::read(&command, given.split(' ').map(OsString::from).collect());
+            let line = ClientCommandLine::read(&command, given.split(' ').map(OsString::from).collect());
             assert_eq!(line.args.join(OsStr::new(" ")), passed);
             assert_eq!((line.dir, line.asks_for_help), (dir.map(PathBuf::from), false));
         }

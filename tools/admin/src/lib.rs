@@ -35,7 +35,7 @@ use std::process::ExitCode;
 use survey::{Error, Interrupt, aftermath};
 
 pub use args::top::{Top, View};
-pub use check_move::Abilities;
+pub use check_move::ServerChecks;
 pub use clients::{run_benchmark, run_cli};
 pub use program::is_command;
 pub use program::reference::reference_page;
@@ -45,7 +45,7 @@ pub use program::suggest::advice_for_directive;
 ///
 /// Returns 0 if the command has succeeded. `check`, `status` and `test` succeed only if the cluster is healthy.
 /// Otherwise prints the reason to stderr and returns 1. `balas diff` has the exit codes of `diff`.
-pub fn run(args: &[OsString], top: fn(&Top) -> ExitCode, abilities: Abilities) -> ExitCode {
+pub fn run(args: &[OsString], top: fn(&Top) -> ExitCode, abilities: ServerChecks) -> ExitCode {
     let command = match program::parse(args, abilities.has_command) {
         Ok(command) => locate::first_node(command).and_then(explain_signals),
         Err(code) => return code,

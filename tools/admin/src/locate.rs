@@ -28,7 +28,7 @@ const DEFAULT_DIRS: [&str; 2] = [DEFAULT_DIR, DEFAULT_SENTINEL_DIR];
 
 /// What a command can do to a deployment or its backups.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Effect {
+enum CommandEffect {
     Reads,
     /// Only reads, but scripts take its success to mean that the server is healthy or backed up.
     Confirms,
@@ -39,30 +39,30 @@ enum Effect {
 pub(crate) fn first_node(mut command: Command) -> Result<Command, Error> {
     match &mut command {
         Command::Cluster(command) => of_cluster_command(command)?,
-        Command::Sentinel(SentinelCommand::Status(args)) => sentinel(&mut args.seed, Effect::Reads)?,
-        Command::Sentinel(SentinelCommand::Check(args)) => sentinel(&mut args.seed, Effect::Confirms)?,
-        Command::Sentinel(SentinelCommand::Failover(args)) => sentinel(&mut args.seed, Effect::Writes)?,
-        Command::Sentinel(SentinelCommand::Recover(args)) => sentinel(&mut args.seed, Effect::Writes)?,
+        Command::Sentinel(SentinelCommand::Status(args)) => sentinel(&mut args.seed, CommandEffect::Reads)?,
+        Command::Sentinel(SentinelCommand::Check(args)) => sentinel(&mut args.seed, CommandEffect::Confirms)?,
+        Command::Sentinel(SentinelCommand::Failover(args)) => sentinel(&mut args.seed, CommandEffect::Writes)?,
+        Command::Sentinel(SentinelCommand::Recover(args)) => sentinel(&mut args.seed, CommandEffect::Writes)?,
         Command::Sentinel(SentinelCommand::FailoverTest(args)) => {
-            sentinel(&mut args.failover.seed, Effect::Writes)?
+            sentinel(&mut args.failover.seed, CommandEffect::Writes)?
         }
         Command::Memory(args) => {
             let place = Place::instead_of(&args.sources, args.place.clone())?;
             args.node =
-                place.map(|place| any_node(&place, &mut args.login.servers, Effect::Reads)).transpose()?;
+                place.map(|place| any_node(&place, &mut args.login.servers, CommandEffect::Reads)).transpose()?;
         }
-        Command::Top(args) => args.node = any_node(&args.place, &mut args.login.servers, Effect::Reads)?,
+        Command::Top(args) => args.node = any_node(&args.place, &mut args.login.servers, CommandEffect::Reads)?,
         Command::Change(command) => {
             let target = command.target();
-            target.node = any_node(&target.place, &mut target.login.servers, Effect::Writes)?;
+            target.node = any_node(&target.place, &mut target.login.servers, CommandEffect::Writes)?;
         }
         Command::CheckMove(args) => {
-            args.node = any_node(&args.place, &mut args.login.servers, Effect::Reads)?
+            args.node = any_node(&args.place, &mut args.login.servers, CommandEffect::Reads)?
         }
         Command::Backup(args) => {
             let place = args.read_words()?;
             // A series must not get a backup of another deployment.
-            let effect = if args.dated { Effect::Writes } else { Effect::Confirms };
+            let effect = if args.dated { CommandEffect::Writes } else { CommandEffect::Confirms };
             if args.saves() {
                 args.access.node = any_node(&place, &mut args.access.login.servers, effect)?;
             }
@@ -74,7 +74,7 @@ pub(crate) fn first_node(mut command: Command) -> Result<Command, Error> {
             } else {
                 Place::after(&mut args.sources, args.place.clone())?
             };
-            args.access.node = any_node(&place, &mut args.access.login.servers, Effect::Writes)?;
+            args.access.node = any_node(&place, &mut args.access.login.servers, CommandEffect::Writes)?;
             // An unset variable in a script must not cause a restore to the default port.
             if !is_named(&place) {
                 return Err(Error::Usage("specify the target address after the files".into()));
@@ -94,7 +94,7 @@ fn of_cluster_command(command: &mut ClusterCommand) -> Result<(), Error> {
     use ClusterCommand::{Check, CleanUp, Create, Down, Failover, FailoverTest, Recover, Resize, Restart};
     let seed = match command {
         Check(args) | Status(args) => {
-            args.folder = cluster_node(&mut args.seed, Effect::Reads)?;
+            args.folder = cluster_node(&mut args.seed, CommandEffect::Reads)?;
             return Ok(());
         }
         Resize(ResizeCommand::RemoveNode(args)) => return cluster_of(&args.node, &mut args.change.seed),
@@ -117,7 +117,7 @@ fn of_cluster_command(command: &mut ClusterCommand) -> Result<(), Error> {
             return Ok(());
         }
     };
-    cluster_node(seed, Effect::Writes).map(drop)
+    cluster_node(seed, CommandEffect::Writes).map(drop)
 }
 
 fn is_named(place: &Place) -> bool {
@@ -132,7 +132,7 @@ fn cluster_of(node: &str, seed: &mut Seed) -> Result<(), Error> {
         seed.node = address;
         return Ok(());
     }
-    cluster_node(seed, Effect::Writes)?;
+    cluster_node(seed, CommandEffect::Writes)?;
     // A number can also be the beginning of an ID, so it counts as a port only if there is no other cluster to ask.
     if let Ok(address) = member_address(node)
         && !is_named(&seed.place)
@@ -145,12 +145,12 @@ fn cluster_of(node: &str, seed: &mut Seed) -> Result<(), Error> {
 }
 
 /// Returns the local deployment, if the node was found in one.
-fn cluster_node(seed: &mut Seed, effect: Effect) -> Result<Option<DeploymentFolder>, Error> {
+fn cluster_node(seed: &mut Seed, effect: CommandEffect) -> Result<Option<DeploymentFolder>, Error> {
     let folder = match &seed.place.options.nodes_dir {
         Some(dir) => Some(DeploymentFolder::open(dir, Deployment::Cluster)?),
         None if is_named(&seed.place) => None,
         None => DeploymentFolder::find(Path::new(DEFAULT_DIR), Deployment::Cluster)?.inspect(|_| {
-            if effect == Effect::Writes {
+            if effect == CommandEffect::Writes {
                 announce(DEFAULT_DIR);
             }
         }),
@@ -164,7 +164,7 @@ fn cluster_node(seed: &mut Seed, effect: Effect) -> Result<Option<DeploymentFold
 
 /// Finds the seed Sentinel. The default address in the environment refers to a server, so it is ignored in favor of the
 /// Sentinels exported by `cluster run`.
-fn sentinel(seed: &mut SentinelSeed, effect: Effect) -> Result<(), Error> {
+fn sentinel(seed: &mut SentinelSeed, effect: CommandEffect) -> Result<(), Error> {
     let login = &mut seed.login.servers;
     seed.sentinel = match &seed.place.options.nodes_dir {
         Some(dir) => in_folder(&DeploymentFolder::open(dir, Deployment::Sentinel)?, login)?,
@@ -194,7 +194,7 @@ fn sentinel_of_run() -> Option<Address> {
 }
 
 /// Finds the seed for a command that works with any kind of deployment.
-fn any_node(place: &Place, login: &mut Login, effect: Effect) -> Result<Address, Error> {
+fn any_node(place: &Place, login: &mut Login, effect: CommandEffect) -> Result<Address, Error> {
     match &place.options.nodes_dir {
         Some(dir) => in_folder(&open_any(dir)?, login),
         None if is_named(place) => at_address(place, login),
@@ -209,15 +209,15 @@ fn at_address(place: &Place, login: &mut Login) -> Result<Address, Error> {
 }
 
 /// Chooses between the default port and the default directories.
-fn by_default(dirs: &[&'static str], port: u16, login: &mut Login, effect: Effect) -> Result<Address, Error> {
+fn by_default(dirs: &[&'static str], port: u16, login: &mut Login, effect: CommandEffect) -> Result<Address, Error> {
     let folders = running(dirs);
     let is_at_port = |node: &NodeFolder| node.port == port && process::pid_of(node).is_some();
     if let Some((_, folder)) = folders.iter().find(|(_, folder)| folder.nodes.iter().any(is_at_port)) {
-        if effect != Effect::Writes && Access::password_of_environment().is_none() {
+        if effect != CommandEffect::Writes && Access::password_of_environment().is_none() {
             in_folder(folder, login)?;
         }
     } else if let [(dir, folder)] = &folders[..]
-        && effect == Effect::Reads
+        && effect == CommandEffect::Reads
         && is_unused(port)
     {
         announce(dir);

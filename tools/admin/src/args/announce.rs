@@ -15,7 +15,7 @@ pub(crate) struct Announce {
     pub client_host: String,
     /// Each node's own port, and the port that clients use for it
     #[arg(required = true, value_name = "PORT=MAPPED", value_delimiter = ',', value_parser = mapping)]
-    pub ports: Vec<Mapping>,
+    pub ports: Vec<PortMapping>,
     /// The directory that contains the node directories
     #[arg(long, default_value = DEFAULT_DIR)]
     pub dir: PathBuf,
@@ -26,7 +26,7 @@ pub(crate) struct Announce {
 }
 
 #[derive(Clone, Copy)]
-pub(crate) struct Mapping {
+pub(crate) struct PortMapping {
     pub port: u16,
     pub mapped: u16,
 }
@@ -37,9 +37,9 @@ fn host(text: &str) -> Result<String, &'static str> {
     is_valid.then(|| text.to_owned()).ok_or("expected a hostname or an IPv4 address, without a port")
 }
 
-fn mapping(text: &str) -> Result<Mapping, &'static str> {
+fn mapping(text: &str) -> Result<PortMapping, &'static str> {
     let number = |word: &str| word.parse().ok().map(NonZeroU16::get);
     text.split_once('=')
-        .and_then(|(port, mapped)| Some(Mapping { port: number(port)?, mapped: number(mapped)? }))
+        .and_then(|(port, mapped)| Some(PortMapping { port: number(port)?, mapped: number(mapped)? }))
         .ok_or("expected two ports from 1 to 65535, as in 7000=32768")
 }

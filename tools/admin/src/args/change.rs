@@ -16,7 +16,7 @@ pub(crate) enum ChangeCommand {
         #[arg(allow_negative_numbers = true)]
         value: String,
         #[command(flatten)]
-        target: Target,
+        target: ChangeTarget,
     },
     /// Creates a user on all nodes, or replaces its rules
     SetUser {
@@ -29,14 +29,14 @@ pub(crate) enum ChangeCommand {
         #[arg(long, value_name = "FILE")]
         password_file: Option<PathBuf>,
         #[command(flatten)]
-        target: Target,
+        target: ChangeTarget,
     },
     /// Deletes a user on all nodes and disconnects its clients
     DeleteUser {
         /// The username
         name: String,
         #[command(flatten)]
-        target: Target,
+        target: ChangeTarget,
     },
     /// Creates a role on all nodes, or replaces its rules
     SetRole {
@@ -46,41 +46,41 @@ pub(crate) enum ChangeCommand {
         #[arg(allow_hyphen_values = true)]
         rules: String,
         #[command(flatten)]
-        target: Target,
+        target: ChangeTarget,
     },
     /// Deletes a role on all nodes, unless it is assigned to a user
     DeleteRole {
         /// The role name
         name: String,
         #[command(flatten)]
-        target: Target,
+        target: ChangeTarget,
     },
     /// Adds a new password to a user and switches connections between nodes to it
-    AddPassword(Rotation),
+    AddPassword(PasswordRotation),
     /// Keeps a user's new password and removes the old ones
-    KeepPassword(Rotation),
+    KeepPassword(PasswordRotation),
     /// Loads or replaces a function library on all servers
     LoadLibrary {
         /// The library's source file
         file: PathBuf,
         #[command(flatten)]
-        target: Target,
+        target: ChangeTarget,
     },
     /// Saves the current users and directives to each node's config files
     #[command(mut_arg("no_save", |arg| arg.hide(true)))]
-    Save(Target),
+    Save(ChangeTarget),
 }
 
 impl ChangeCommand {
-    pub(crate) fn target(&mut self) -> &mut Target {
+    pub(crate) fn target(&mut self) -> &mut ChangeTarget {
         match self {
             Self::Set { target, .. }
             | Self::SetUser { target, .. }
             | Self::DeleteUser { target, .. }
             | Self::SetRole { target, .. }
             | Self::DeleteRole { target, .. }
-            | Self::AddPassword(Rotation { target, .. })
-            | Self::KeepPassword(Rotation { target, .. })
+            | Self::AddPassword(PasswordRotation { target, .. })
+            | Self::KeepPassword(PasswordRotation { target, .. })
             | Self::LoadLibrary { target, .. }
             | Self::Save(target) => target,
         }
@@ -88,18 +88,18 @@ impl ChangeCommand {
 }
 
 #[derive(Args)]
-pub(crate) struct Rotation {
+pub(crate) struct PasswordRotation {
     /// The username. For requirepass, use 'default'
     pub name: String,
     /// A file containing the new password. Pass - to read it from standard input
     #[arg(long, value_name = "FILE", default_value = "-")]
     pub password_file: PathBuf,
     #[command(flatten)]
-    pub target: Target,
+    pub target: ChangeTarget,
 }
 
 #[derive(Args)]
-pub(crate) struct Target {
+pub(crate) struct ChangeTarget {
     /// Set from `place` when the arguments are parsed.
     #[arg(skip)]
     pub node: client::Address,

@@ -16,7 +16,7 @@ pub(crate) const DEFAULT_SENTINEL_DIR: &str = "./balas-sentinel";
 
 // The options of all commands that create nodes. A doc comment would replace their help text.
 #[derive(Args)]
-pub(crate) struct Setup {
+pub(crate) struct NodeOptions {
     /// The first of the servers' consecutive ports, or 0 for free ports [default: for 'up', 7000 for a cluster and 6379 otherwise;
     /// for other commands, 0]
     #[arg(short, long)]
@@ -39,10 +39,10 @@ pub(crate) struct Setup {
     #[command(flatten)]
     password: Password,
     #[command(flatten)]
-    program: Program,
+    program: ServerProgram,
 }
 
-impl Setup {
+impl NodeOptions {
     fn options(&self) -> Options {
         Options {
             port: self.port,
@@ -65,7 +65,7 @@ fn directive(text: &str) -> Result<String, &'static str> {
 }
 
 #[derive(Args)]
-pub(crate) struct NewCluster {
+pub(crate) struct ClusterOptions {
     /// Number of masters. Automatic failover requires 3 [default: as many as the nodes allow]
     #[arg(long, value_name = "N")]
     shards: Option<u16>,
@@ -88,12 +88,12 @@ pub(crate) struct NewCluster {
     #[arg(long, value_name = "HOST")]
     announce: Option<String>,
     #[command(flatten)]
-    setup: Setup,
+    setup: NodeOptions,
 }
 
-impl NewCluster {
+impl ClusterOptions {
     pub(crate) fn options(&self) -> Options {
-        let NewCluster { nodes, shards, replicas, sync, min_sync_replicas, .. } = *self;
+        let ClusterOptions { nodes, shards, replicas, sync, min_sync_replicas, .. } = *self;
         let shape = if self.standalone { Shape::Server } else { Shape::Cluster };
         let announce = self.announce.clone();
         Options { shape, nodes, shards, replicas, sync, min_sync_replicas, announce, ..self.setup.options() }
@@ -101,7 +101,7 @@ impl NewCluster {
 }
 
 #[derive(Args)]
-pub(crate) struct NewTemporary {
+pub(crate) struct TempDeploymentOptions {
     /// Start a master with replicas and this many Sentinels instead of a cluster
     #[arg(long, value_name = "N", conflicts_with_all = ["nodes", "shards", "standalone", "sync", "announce"])]
     sentinels: Option<u16>,
@@ -109,10 +109,10 @@ pub(crate) struct NewTemporary {
     #[arg(long, value_name = "PORT", requires = "sentinels")]
     sentinel_port: Option<u16>,
     #[command(flatten)]
-    cluster: NewCluster,
+    cluster: ClusterOptions,
 }
 
-impl NewTemporary {
+impl TempDeploymentOptions {
     pub(crate) fn options(&self, starter: Starter) -> Options {
         let options = self.cluster.options();
         let shape = if self.sentinels.is_some() { Shape::SentinelGroup } else { options.shape };
@@ -134,7 +134,7 @@ pub(crate) struct Up {
     #[command(flatten)]
     pub consent: Consent,
     #[command(flatten)]
-    pub cluster: NewCluster,
+    pub cluster: ClusterOptions,
 }
 
 #[derive(Args)]
@@ -145,14 +145,14 @@ pub(crate) struct Up {
 )]
 pub(crate) struct Run {
     #[command(flatten)]
-    pub nodes: NewTemporary,
+    pub nodes: TempDeploymentOptions,
     /// The command and its arguments
     #[arg(required = true, trailing_var_arg = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,
 }
 
 #[derive(Args)]
-pub(crate) struct Folder {
+pub(crate) struct DownArgs {
     /// The directory for the nodes' files
     #[arg(long, default_value = DEFAULT_DIR)]
     pub dir: PathBuf,
@@ -179,11 +179,11 @@ pub(crate) struct FailoverTest {
     #[command(flatten)]
     pub password: Password,
     #[command(flatten)]
-    pub program: Program,
+    pub program: ServerProgram,
 }
 
 #[derive(Args)]
-pub(crate) struct Program {
+pub(crate) struct ServerProgram {
     /// Run this server program instead of Balas, passing it the path to a redis.conf
     #[arg(long, value_name = "PATH", hide = true)]
     pub server: Option<PathBuf>,
@@ -212,7 +212,7 @@ pub(crate) struct SentinelUp {
     #[command(flatten)]
     pub consent: Consent,
     #[command(flatten)]
-    setup: Setup,
+    setup: NodeOptions,
     /// Run this Sentinel program instead of Balas, passing it the path to a sentinel.conf
     #[arg(long, value_name = "PATH", hide = true)]
     pub sentinel: Option<PathBuf>,
@@ -228,7 +228,7 @@ impl SentinelUp {
 }
 
 #[derive(Args)]
-pub(crate) struct SentinelFolder {
+pub(crate) struct SentinelDownArgs {
     /// The directory for the servers' and Sentinels' files
     #[arg(long, default_value = DEFAULT_SENTINEL_DIR)]
     pub dir: PathBuf,

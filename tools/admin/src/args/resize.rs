@@ -39,7 +39,7 @@ pub(crate) struct AddNode {
     #[arg(long)]
     pub keep_settings: bool,
     #[command(flatten)]
-    pub change: Change,
+    pub change: ResizeOptions,
 }
 
 #[derive(Args)]
@@ -47,7 +47,7 @@ pub(crate) struct RemoveNode {
     /// The node to remove (HOST:PORT or node ID prefix). By default, its address is also used to find the cluster
     pub node: String,
     #[command(flatten)]
-    pub change: Change,
+    pub change: ResizeOptions,
 }
 
 #[derive(Args)]
@@ -57,7 +57,7 @@ pub(crate) struct Rebalance {
     pub weight: Vec<(String, f32)>,
     /// The metric to balance
     #[arg(long, value_enum, default_value_t)]
-    pub by: Measure,
+    pub by: BalanceMetric,
     /// How long `--by cpu` measures the masters
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub measure_for: u64,
@@ -65,11 +65,11 @@ pub(crate) struct Rebalance {
     #[arg(long, conflicts_with_all = ["weight", "by", "measure_for", "key_by_key"])]
     pub roles: bool,
     #[command(flatten)]
-    pub change: Change,
+    pub change: ResizeOptions,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Measure {
+pub(crate) enum BalanceMetric {
     #[default]
     Slots,
     Keys,
@@ -84,11 +84,11 @@ pub(crate) struct Fix {
     #[arg(long)]
     pub abandon_unreachable: bool,
     #[command(flatten)]
-    pub change: Change,
+    pub change: ResizeOptions,
 }
 
 #[derive(Args)]
-pub(crate) struct Change {
+pub(crate) struct ResizeOptions {
     #[command(flatten)]
     pub consent: Consent,
     /// Move slots key by key, even between nodes that can migrate them atomically

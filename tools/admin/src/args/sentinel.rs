@@ -1,6 +1,6 @@
 //! The arguments of `balas sentinel …`.
 
-use super::local::{SentinelFolder, SentinelUp};
+use super::local::{SentinelDownArgs, SentinelUp};
 use super::{Place, SentinelLogin};
 use clap::{Args, Subcommand};
 use client::Address;
@@ -12,7 +12,7 @@ pub(crate) enum SentinelCommand {
     /// Starts a local master with replicas and Sentinels, or resumes the ones in DIR
     Up(SentinelUp),
     /// Stops the servers and Sentinels in DIR
-    Down(SentinelFolder),
+    Down(SentinelDownArgs),
     /// Shows the masters, replicas and other Sentinels known to a Sentinel
     Status(SentinelInspect),
     /// Checks all Sentinels and servers for problems that would prevent a failover

@@ -47,11 +47,11 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, 
             Some(old) => format!("- {}\n    + {}", printable(old), printable(value)),
         };
         match shortage(node, name, &String::from_utf8_lossy(value))? {
-            Some(Shortage::Evicts(loss)) => losses.push(loss),
-            Some(Shortage::RefusesWrites) => {
+            Some(MemoryShortage::Evicts(loss)) => losses.push(loss),
+            Some(MemoryShortage::RefusesWrites) => {
                 text += "\n    Warning: memory usage exceeds maxmemory, so writes will fail."
             }
-            Some(Shortage::NeedsPlainSize(needed)) => {
+            Some(MemoryShortage::NeedsPlainSize(needed)) => {
                 let needed = bytes(needed);
                 text += &format!(
                     "\n    Warning: after a restart or a full sync, the keys need {needed}, more than maxmemory."
@@ -89,14 +89,14 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, 
 }
 
 /// What a master does if it uses more than its `maxmemory` after the change.
-enum Shortage {
+enum MemoryShortage {
     Evicts(Loss),
     RefusesWrites,
     /// The keys will exceed the limit once they are reloaded without compression. Also applies to replicas.
     NeedsPlainSize(u64),
 }
 
-fn shortage(node: &mut Node, name: &str, value: &str) -> Result<Option<Shortage>, Error> {
+fn shortage(node: &mut Node, name: &str, value: &str) -> Result<Option<MemoryShortage>, Error> {
     let info = node.client.info()?;
     let (limit, policy) = match name {
         "maxmemory" => (limit_bytes(value, &info)?, info.text("maxmemory_policy")),
@@ -105,7 +105,7 @@ fn shortage(node: &mut Node, name: &str, value: &str) -> Result<Option<Shortage>
             let saved = info.number("compression_saved_bytes").filter(|saved| *saved > 0);
             let needed = saved.map(|saved| saved.saturating_add(info.counted_bytes()));
             let limit = info.number("maxmemory").filter(|limit| *limit > 0).unwrap_or(u64::MAX);
-            return Ok(needed.filter(|needed| *needed > limit).map(Shortage::NeedsPlainSize));
+            return Ok(needed.filter(|needed| *needed > limit).map(MemoryShortage::NeedsPlainSize));
         }
         _ => return Ok(None),
     };
@@ -117,9 +117,9 @@ fn shortage(node: &mut Node, name: &str, value: &str) -> Result<Option<Shortage>
         return Ok(None);
     }
     if policy.eq_ignore_ascii_case("noeviction") {
-        return Ok(Some(Shortage::RefusesWrites));
+        return Ok(Some(MemoryShortage::RefusesWrites));
     }
-    Ok(Some(Shortage::Evicts(Loss::deletion(&node.address, Data::Evicted, None))))
+    Ok(Some(MemoryShortage::Evicts(Loss::deletion(&node.address, Data::Evicted, None))))
 }
 
 /// Returns `None` for an invalid value, which the node will refuse.

@@ -1,6 +1,6 @@
 //! Finds and connects to the nodes that a change applies to.
 
-use crate::args::change::Target;
+use crate::args::change::ChangeTarget;
 use client::{Address, Auth, Client, ServerRole, attribute};
 use common::parallel::in_parallel;
 use std::collections::{BTreeMap, BTreeSet};
@@ -90,7 +90,7 @@ pub(super) struct Nodes {
 }
 
 impl Nodes {
-    pub(super) fn find(target: &Target, logins: &Logins) -> Result<Nodes, Error> {
+    pub(super) fn find(target: &ChangeTarget, logins: &Logins) -> Result<Nodes, Error> {
         let first = complete_survey(&Client::entrance(&target.node, &logins.servers)?, logins)?;
         let servers = match first.kind {
             Kind::Sentinel if target.sentinels => Vec::new(),
@@ -124,7 +124,7 @@ impl Nodes {
     }
 
     /// Fails if a node that needs the change has joined or restarted since the nodes were found.
-    pub(super) fn require_no_newcomer(&self, target: &Target, logins: &Logins) -> Result<(), Error> {
+    pub(super) fn require_no_newcomer(&self, target: &ChangeTarget, logins: &Logins) -> Result<(), Error> {
         // Ignore a failed survey: it is no evidence of a new node, and every known node has confirmed its step.
         let Ok(now) = Nodes::find(target, logins) else { return Ok(()) };
         match now.chosen().find(|(_, node)| self.all.iter().all(|known| known.run_id != node.run_id)) {

@@ -2,7 +2,7 @@
 
 use super::nodes::{Node, Nodes};
 use super::stages::{Stage, Step};
-use super::users::{self, Dependant};
+use super::users::{self, DependentClient};
 use std::collections::{BTreeMap, BTreeSet};
 use survey::Error;
 use survey::setup::{Topic, command, rules};
@@ -19,7 +19,7 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, wanted: &str) -> Result<Stage, 
     let links = BTreeMap::from_iter(all_members.iter().map(|user| (user, users::links(nodes, user))));
     let mut steps = Vec::new();
     for (at, node) in nodes.chosen_mut() {
-        let trial = Trial::new(node, name, wanted.as_bytes())?;
+        let trial = TrialRole::new(node, name, wanted.as_bytes())?;
         let new = trial.listed_rules(node)?;
         for user in members(node, name) {
             let clients = users::clients(node, &user)?;
@@ -71,19 +71,19 @@ fn members(node: &Node, role: &str) -> Vec<String> {
 }
 
 /// Tests a role's new rules by creating the role on a node under a temporary name.
-struct Trial<'a> {
+struct TrialRole<'a> {
     role: &'a str,
     wanted: &'a [u8],
     /// The temporary name. It ends with the real name, so that the node validates that too.
     temporary: String,
 }
 
-impl<'a> Trial<'a> {
+impl<'a> TrialRole<'a> {
     /// Fails unless the node accepts ACL DELROLE, which is needed to clean up.
-    fn new(node: &mut Node, role: &'a str, wanted: &'a [u8]) -> Result<Trial<'a>, Error> {
+    fn new(node: &mut Node, role: &'a str, wanted: &'a [u8]) -> Result<TrialRole<'a>, Error> {
         let temporary = format!("{}-{role}", users::trial_name());
         match node.client.request(&["ACL", "DELROLE", &temporary]) {
-            Ok(_) => Ok(Trial { role, wanted, temporary }),
+            Ok(_) => Ok(TrialRole { role, wanted, temporary }),
             Err(error) if error.cause.code() == "ERR" => {
                 Err(Error::refused(&node.address, "does not support roles. Nothing has changed"))
             }
@@ -104,7 +104,7 @@ impl<'a> Trial<'a> {
     }
 
     /// Fails if `user` would lose a permission that `dependants` need. Tests this on a disabled copy of the user.
-    fn require_rights(&self, node: &mut Node, user: &str, dependants: &[&Dependant]) -> Result<(), Error> {
+    fn require_rights(&self, node: &mut Node, user: &str, dependants: &[&DependentClient]) -> Result<(), Error> {
         if dependants.is_empty() {
             return Ok(());
         }

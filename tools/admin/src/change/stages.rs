@@ -1,7 +1,7 @@
 //! Carries out the steps of a change. A stage begins only when all nodes have finished and saved the one before it.
 
 use super::nodes::{Node, Nodes};
-use crate::args::change::Target;
+use crate::args::change::ChangeTarget;
 use client::Client;
 use common::approval::{Loss, Permit, Plan};
 use common::print_line;
@@ -78,7 +78,7 @@ impl Stage {
 }
 
 /// The state in which a failed step left a node.
-enum Failure {
+enum StepFailure {
     Refused(Error),
     Undone(Error),
     Unknown(Error),
@@ -88,7 +88,7 @@ enum Failure {
 pub(super) fn run(
     nodes: &mut Nodes,
     stages: &[Stage],
-    target: &Target,
+    target: &ChangeTarget,
     logins: &Logins,
 ) -> Result<(), Error> {
     let mut plan = Plan::default();
@@ -149,24 +149,24 @@ fn run_stage(nodes: &mut Nodes, stage: &Stage, saves: bool, interrupt: &Interrup
             continue;
         }
         let outcome = apply(node, step, interrupt)
-            .and_then(|()| if saves { save(node, stage).map_err(Failure::Unsaved) } else { Ok(()) });
+            .and_then(|()| if saves { save(node, stage).map_err(StepFailure::Unsaved) } else { Ok(()) });
         let (state, error) = match outcome {
             Ok(()) => {
                 done.push(node.address.to_string());
                 continue;
             }
-            Err(Failure::Refused(error)) => {
+            Err(StepFailure::Refused(error)) => {
                 if step.commands.len() == 1 {
                     refusals.push((reason_of(&error), node.address.clone()));
                 }
                 ("refused", error)
             }
-            Err(Failure::Unknown(error)) => ("not confirmed", error),
-            Err(Failure::Undone(error)) => {
+            Err(StepFailure::Unknown(error)) => ("not confirmed", error),
+            Err(StepFailure::Undone(error)) => {
                 is_harmful = true;
                 ("rolled back because it would lock this command out", error)
             }
-            Err(Failure::Unsaved(error)) => {
+            Err(StepFailure::Unsaved(error)) => {
                 advice = ". If you manage the configuration elsewhere, change it there and pass --no-save";
                 ("changed, but not saved", error)
             }
@@ -195,25 +195,25 @@ fn run_stage(nodes: &mut Nodes, stage: &Stage, saves: bool, interrupt: &Interrup
     )))
 }
 
-fn apply(node: &mut Node, step: &Step, interrupt: &Interrupt) -> Result<(), Failure> {
+fn apply(node: &mut Node, step: &Step, interrupt: &Interrupt) -> Result<(), StepFailure> {
     for command in &step.commands {
         match node.client.request(command).map_err(Error::from) {
             Ok(_) => {}
-            Err(error) if error.is_reply() => return Err(Failure::Refused(error)),
-            Err(error) => return Err(Failure::Unknown(error)),
+            Err(error) if error.is_reply() => return Err(StepFailure::Refused(error)),
+            Err(error) => return Err(StepFailure::Unknown(error)),
         }
     }
     if let Some(undo) = &step.undo
         && let Err(error) = Client::open(&node.address, &node.auth).and_then(|mut client| client.info())
     {
-        node.client.request(undo).map_err(|error| Failure::Unknown(error.into()))?;
-        return Err(Failure::Undone(error.into()));
+        node.client.request(undo).map_err(|error| StepFailure::Unknown(error.into()))?;
+        return Err(StepFailure::Undone(error.into()));
     }
     let address = node.address.clone();
     let waited = wait_for("the change", PATIENCE_MS, interrupt, || Ok((step.is_done)(node)?.then_some(())));
     waited.map_err(|error| match error {
-        Error::Node(_) => Failure::Unknown(error),
-        _ => Failure::Unknown(Error::Unhealthy(format!("{address}: {error}"))),
+        Error::Node(_) => StepFailure::Unknown(error),
+        _ => StepFailure::Unknown(Error::Unhealthy(format!("{address}: {error}"))),
     })
 }
 

@@ -7,13 +7,13 @@ use survey::setup::Topic;
 use survey::{Error, InSync, InSyncStatus, Role};
 
 /// A view of a node's configuration with one directive overridden.
-struct Changed<'a> {
+struct ProposedConfig<'a> {
     node: &'a Node,
     name: &'a str,
     value: &'a str,
 }
 
-impl Changed<'_> {
+impl ProposedConfig<'_> {
     fn text(&self, name: &str) -> String {
         let own = || {
             String::from_utf8_lossy(
@@ -39,16 +39,16 @@ pub(super) fn warning(node: &mut Node, name: &str, value: &str) -> Result<Option
     let has_failed_save = info.text("rdb_last_bgsave_status") == "err";
     let reason = match name.as_str() {
         "min-replicas-to-write" | "min-replicas-max-lag" => {
-            few_good_replicas(&Changed { node, name, value }, &info)
+            few_good_replicas(&ProposedConfig { node, name, value }, &info)
         }
-        "min-sync-replicas" | "replication-mode" => few_members(&Changed { node, name, value }, &info),
+        "min-sync-replicas" | "replication-mode" => few_members(&ProposedConfig { node, name, value }, &info),
         "stop-writes-on-bgsave-error" | "save" if has_failed_save => {
             let stops = match name.as_str() {
                 "save" => super::directives::read(node, "stop-writes-on-bgsave-error")?
                     .is_some_and(|old| old == b"yes"),
                 _ => is_yes,
             };
-            let saves = !Changed { node, name, value }.text("save").trim().is_empty();
+            let saves = !ProposedConfig { node, name, value }.text("save").trim().is_empty();
             (stops && saves).then(|| "the last snapshot failed".to_owned())
         }
         "cluster-require-full-coverage" if is_yes && node.is_in_cluster => {
@@ -68,7 +68,7 @@ pub(super) fn warning(node: &mut Node, name: &str, value: &str) -> Result<Option
     Ok(reason.map(|reason| format!("Warning: {reason}, so writes will fail.")))
 }
 
-fn few_good_replicas(changed: &Changed<'_>, info: &Info) -> Option<String> {
+fn few_good_replicas(changed: &ProposedConfig<'_>, info: &Info) -> Option<String> {
     let (needed, lag_max_s) =
         (changed.number("min-replicas-to-write"), changed.number("min-replicas-max-lag"));
     let is_good = |line: &str| {
@@ -79,7 +79,7 @@ fn few_good_replicas(changed: &Changed<'_>, info: &Info) -> Option<String> {
     (lag_max_s > 0 && good < needed).then(|| shortage(good, needed, "min-replicas-to-write"))
 }
 
-fn few_members(changed: &Changed<'_>, info: &Info) -> Option<String> {
+fn few_members(changed: &ProposedConfig<'_>, info: &Info) -> Option<String> {
     let in_sync = InSync::of(info);
     let needed = changed.number("min-sync-replicas");
     let members = match in_sync.status {

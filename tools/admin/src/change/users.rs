@@ -11,7 +11,7 @@ use survey::setup::{Command, Topic, command, differences, without_arguments};
 
 /// A client that relies on a user: this tool, a Sentinel or another node. After the change, it must still be able to
 /// authenticate and run its commands.
-pub(super) struct Dependant {
+pub(super) struct DependentClient {
     who: String,
     /// `None` if the client's password is unknown, in which case all of the user's passwords must be kept.
     login: Option<Credentials>,
@@ -19,16 +19,16 @@ pub(super) struct Dependant {
 }
 
 #[rustfmt::skip]
-const OF_TOOL: &[&str] = &[
+const TOOL_COMMANDS: &[&str] = &[
     "INFO", "ACL LIST", "ACL WHOAMI", "ACL SETUSER a", "ACL DELUSER a", "ACL DRYRUN a PING", "ACL SAVE", "CLIENT LIST",
     "CONFIG GET a", "CONFIG REWRITE", "CLUSTER NODES", "SENTINEL MASTERS", "SENTINEL FLUSHCONFIG",
 ];
 #[rustfmt::skip]
-const OF_LINK: &[&str] = &["PING", "PSYNC ? -1", "REPLCONF", "SENTINEL IS-MASTER-DOWN-BY-ADDR a 1 1 *"];
-const OF_CLUSTER_LINK: &[&str] =
+const LINK_COMMANDS: &[&str] = &["PING", "PSYNC ? -1", "REPLCONF", "SENTINEL IS-MASTER-DOWN-BY-ADDR a 1 1 *"];
+const CLUSTER_LINK_COMMANDS: &[&str] =
     &["PING", "PSYNC ? -1", "REPLCONF", "CLUSTER SYNCSLOTS a", "FT._SHARD a", "FT._MERGE a"];
 #[rustfmt::skip]
-const OF_SENTINEL: &[&str] = &[
+const SENTINEL_COMMANDS: &[&str] = &[
     "PING", "INFO", "MULTI", "EXEC", "SLAVEOF NO ONE", "CONFIG REWRITE", "CLIENT KILL TYPE normal", "CLIENT SETNAME a",
     "SUBSCRIBE __sentinel__:hello", "PUBLISH __sentinel__:hello a",
 ];
@@ -103,15 +103,15 @@ fn complete_rules(nodes: &Nodes, name: &str, given: &str, password: &[u8]) -> Re
     Ok(all.join(&b' '))
 }
 
-pub(super) fn links(nodes: &Nodes, name: &str) -> Vec<Dependant> {
+pub(super) fn links(nodes: &Nodes, name: &str) -> Vec<DependentClient> {
     let callers = nodes.chosen().filter(|(_, node)| node.links_as(name) && nodes.have_links());
     let links = differences::grouped(
         callers.map(|(_, node)| ((&node.setup.link, node.is_in_cluster), &node.address)),
     );
-    let dependants = links.into_iter().map(|((login, is_in_cluster), addresses)| Dependant {
+    let dependants = links.into_iter().map(|((login, is_in_cluster), addresses)| DependentClient {
         who: format!("the links of {}", addresses[0]),
         login: login.clone(),
-        commands: if is_in_cluster { OF_CLUSTER_LINK } else { OF_LINK },
+        commands: if is_in_cluster { CLUSTER_LINK_COMMANDS } else { LINK_COMMANDS },
     });
     dependants.collect()
 }
@@ -119,15 +119,15 @@ pub(super) fn links(nodes: &Nodes, name: &str) -> Vec<Dependant> {
 /// Fails if the new `masteruser` lacks a permission that the current one has and that connections between nodes need.
 pub(super) fn require_rights_of_link(node: &mut Node, masteruser: &[u8]) -> Result<(), Error> {
     let Some(old) = node.setup.link.clone() else { return Ok(()) };
-    let commands = if node.is_in_cluster { OF_CLUSTER_LINK } else { OF_LINK };
-    let links = Dependant { who: "the links".to_owned(), login: None, commands };
+    let commands = if node.is_in_cluster { CLUSTER_LINK_COMMANDS } else { LINK_COMMANDS };
+    let links = DependentClient { who: "the links".to_owned(), login: None, commands };
     let users = [old.user(), if masteruser.is_empty() { DEFAULT_USER } else { masteruser }];
-    let verdicts = send_at_once(node, &dry_runs(&[&links], users))?;
+    let verdicts = send_pipelined(node, &dry_runs(&[&links], users))?;
     require_rights(node, &[&links], &verdicts)
 }
 
 /// Builds ACL DRYRUN commands that test each command of `dependants` against the old and the new user.
-pub(super) fn dry_runs(dependants: &[&Dependant], users: [&[u8]; 2]) -> Vec<Command> {
+pub(super) fn dry_runs(dependants: &[&DependentClient], users: [&[u8]; 2]) -> Vec<Command> {
     let dry_run = |user: &[u8], line: &str| {
         [command(&[&"ACL", &"DRYRUN", &user]), line.split(' ').map(Vec::from).collect()].concat()
     };
@@ -141,7 +141,7 @@ pub(super) fn dry_runs(dependants: &[&Dependant], users: [&[u8]; 2]) -> Vec<Comm
 /// Fails if the new user is denied a command that the old user may run. `verdicts` are the replies to [`dry_runs`].
 pub(super) fn require_rights(
     node: &Node,
-    dependants: &[&Dependant],
+    dependants: &[&DependentClient],
     verdicts: &[Value],
 ) -> Result<(), Error> {
     let needs = dependants.iter().flat_map(|one| one.commands.iter().map(move |line| (one, line)));
@@ -155,21 +155,21 @@ pub(super) fn require_rights(
 }
 
 /// Returns the clients (this tool and the Sentinels) that are connected to the node as user `name`.
-pub(super) fn clients(node: &mut Node, name: &str) -> Result<Vec<Dependant>, Error> {
+pub(super) fn clients(node: &mut Node, name: &str) -> Result<Vec<DependentClient>, Error> {
     let mut found = Vec::new();
     if node.client.request(&["ACL", "WHOAMI"])?.text() == name {
         let has_certificate = node.auth.command().is_none() && name.as_bytes() != DEFAULT_USER;
         let hash = Some(rules::password_rule(node.auth.password.as_deref().unwrap_or_default()));
         let login = (!has_certificate).then(|| Credentials { name: name.into(), hash });
-        found.push(Dependant { who: "this command".to_owned(), login, commands: OF_TOOL });
+        found.push(DependentClient { who: "this command".to_owned(), login, commands: TOOL_COMMANDS });
     }
     if sentinel_users(&mut node.client)?.values().any(|user| user == name) {
-        found.push(Dependant { who: "the Sentinels".to_owned(), login: None, commands: OF_SENTINEL });
+        found.push(DependentClient { who: "the Sentinels".to_owned(), login: None, commands: SENTINEL_COMMANDS });
     }
     Ok(found)
 }
 
-fn lockout(node: &Node, dependant: &Dependant, action: &str) -> Error {
+fn lockout(node: &Node, dependant: &DependentClient, action: &str) -> Error {
     Error::refused(&node.address, format!("would not let {} {action}. Nothing has changed", dependant.who))
 }
 
@@ -178,7 +178,7 @@ fn try_rules(
     node: &mut Node,
     name: &str,
     wanted: &[u8],
-    dependants: &[&Dependant],
+    dependants: &[&DependentClient],
 ) -> Result<Vec<u8>, Error> {
     let temporary = trial_name();
     let mut commands = vec![
@@ -210,7 +210,7 @@ pub(super) fn trial_name() -> String {
 
 /// Sends `commands`, the first of which sets the rules `wanted`. Fails if the rules are invalid or a command is denied.
 pub(super) fn send_trial(node: &mut Node, commands: &[Command], wanted: &[u8]) -> Result<Vec<Value>, Error> {
-    let replies = send_at_once(node, commands)?;
+    let replies = send_pipelined(node, commands)?;
     let denial = replies.iter().filter_map(Value::error).find(|text| text.starts_with("NOPERM"));
     if let Some(text) = replies[0].error().or(denial) {
         return Err(Error::Usage(without_arguments(
@@ -220,7 +220,7 @@ pub(super) fn send_trial(node: &mut Node, commands: &[Command], wanted: &[u8]) -
     Ok(replies)
 }
 
-impl Dependant {
+impl DependentClient {
     fn loses_login(&self, old: Option<&[u8]>, new: &[u8]) -> bool {
         match &self.login {
             Some(login) => login.fit(old) && !login.fit(Some(new)),
@@ -234,7 +234,7 @@ impl Dependant {
 }
 
 /// Pipelines the commands, so that the node runs all of them even if this process exits.
-fn send_at_once(node: &mut Node, commands: &[Command]) -> Result<Vec<Value>, Error> {
+fn send_pipelined(node: &mut Node, commands: &[Command]) -> Result<Vec<Value>, Error> {
     let mut bytes = Vec::new();
     commands.iter().for_each(|command| write_command(&mut bytes, command.iter().map(Vec::as_slice)));
     Ok(node.client.pipeline(&bytes, commands.len()).map_err(|error| error.at(&node.address))?)

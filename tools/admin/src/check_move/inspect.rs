@@ -18,53 +18,53 @@ const BUNDLED_MODULES: [&str; 4] = ["json", "lua", "timeseries", "vectorset"];
 const INTERNAL_COMMANDS: [&str; 4] = ["_ft.", "ft.internal_update", "search.", "timeseries."];
 
 /// Returns the errors and warnings that Balas would report at startup, given the directives and ACL LIST lines.
-type Review = fn(&BTreeMap<String, String>, &[String]) -> (Vec<String>, Vec<String>);
+type ConfigCheck = fn(&BTreeMap<String, String>, &[String]) -> (Vec<String>, Vec<String>);
 
 /// Callbacks into the server crates, which the tools cannot depend on.
 #[derive(Clone, Copy)]
-pub struct Abilities {
+pub struct ServerChecks {
     /// Whether Balas has a command, such as `get` or `config|get`.
     pub has_command: fn(&str) -> bool,
     /// Whether a command can have several keys, which a cluster accepts only in one slot.
     pub needs_one_slot: fn(&str) -> bool,
     /// Whether a user may replicate, given its ACL LIST line and the complete list.
     pub may_replicate: fn(&str, &[String]) -> bool,
-    pub review: Review,
+    pub review: ConfigCheck,
 }
 
 /// The severity of a finding, ordered from most to least severe.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Weight {
+pub(super) enum Severity {
     Blocker,
     Unknown,
     Note,
 }
 
-impl Weight {
+impl Severity {
     pub(super) fn label(self) -> &'static str {
         match self {
-            Weight::Blocker => "BLOCKS",
-            Weight::Unknown => "NOT CHECKED",
-            Weight::Note => "note",
+            Severity::Blocker => "BLOCKS",
+            Severity::Unknown => "NOT CHECKED",
+            Severity::Note => "note",
         }
     }
 }
 
 #[derive(Default)]
 pub(super) struct Report {
-    pub findings: BTreeSet<(Weight, String)>,
+    pub findings: BTreeSet<(Severity, String)>,
     pub is_in_cluster: bool,
     pub has_sentinels: bool,
 }
 
-pub(super) fn inspect(node: &Node, logins: &Logins, abilities: Abilities, to_cluster: bool) -> Report {
+pub(super) fn inspect(node: &Node, logins: &Logins, abilities: ServerChecks, to_cluster: bool) -> Report {
     let mut report = Report::default();
     if let Some(version) = node.version.as_ref().filter(|version| is_untested(version)) {
-        report.add(Weight::Note, format!("Balas has not been tested with {version}: try a replica first"));
+        report.add(Severity::Note, format!("Balas has not been tested with {version}: try a replica first"));
     }
     let Some(address) = node.target.as_ref().filter(|_| !node.state.is_silent()) else {
         report.add(
-            Weight::Unknown,
+            Severity::Unknown,
             format!("the node: {}", node.reason.as_deref().unwrap_or(node.state.name())),
         );
         return report;
@@ -76,7 +76,7 @@ pub(super) fn inspect(node: &Node, logins: &Logins, abilities: Abilities, to_clu
         if is_sentinel { inspector.sentinel() } else { inspector.server(node.role, to_cluster) }
     });
     if let Err(error) = result {
-        report.add(Weight::Unknown, format!("the node: {error}"));
+        report.add(Severity::Unknown, format!("the node: {error}"));
     }
     report
 }
@@ -98,51 +98,51 @@ fn is_untested(version: &str) -> bool {
 }
 
 impl Report {
-    pub(super) fn add(&mut self, weight: Weight, text: impl Into<String>) {
+    pub(super) fn add(&mut self, weight: Severity, text: impl Into<String>) {
         self.findings.insert((weight, text.into()));
     }
 }
 
 struct Inspector<'a> {
     client: Client,
-    abilities: Abilities,
+    abilities: ServerChecks,
     report: &'a mut Report,
 }
 
-type Checked<T = ()> = Result<T, ClientError>;
+type CheckResult<T = ()> = Result<T, ClientError>;
 
 impl Inspector<'_> {
     /// Records an error reply as a finding and returns `None`, so that the other checks can continue.
-    fn unless_refused<T>(&mut self, what: &str, result: Checked<T>) -> Checked<Option<T>> {
+    fn unless_refused<T>(&mut self, what: &str, result: CheckResult<T>) -> CheckResult<Option<T>> {
         let Err(ClientError::Reply(text)) = result else { return result.map(Some) };
-        self.report.add(Weight::Unknown, format!("{what}: {}", text.trim_end()));
+        self.report.add(Severity::Unknown, format!("{what}: {}", text.trim_end()));
         Ok(None)
     }
 
     /// Returns null if the node refuses the command.
-    fn ask(&mut self, command: &[&str]) -> Checked<Value> {
+    fn ask(&mut self, command: &[&str]) -> CheckResult<Value> {
         let reply = self.client.call(command);
         Ok(self.unless_refused(&command.join(" "), reply)?.unwrap_or(Value::Null))
     }
 
     /// Runs an optional command and returns the elements of its reply, or an empty list if the node rejects it.
-    fn optional_list(&mut self, command: &[&str]) -> Checked<Vec<String>> {
+    fn optional_list(&mut self, command: &[&str]) -> CheckResult<Vec<String>> {
         match self.client.call(command) {
             Err(ClientError::Reply(_)) => Ok(Vec::new()),
             reply => Ok(reply?.items().iter().map(Value::text).collect()),
         }
     }
 
-    fn sentinel(&mut self) -> Checked {
+    fn sentinel(&mut self) -> CheckResult {
         let options = Info::from_pairs(&self.ask(&["SENTINEL", "CONFIG", "GET", "tls-verify-hostnames"])?);
         if options.text("tls-verify-hostnames") == "yes" {
             self.report
-                .add(Weight::Note, "Balas verifies hostnames only with 'sentinel tls-verify-hostnames yes'");
+                .add(Severity::Note, "Balas verifies hostnames only with 'sentinel tls-verify-hostnames yes'");
         }
         Ok(())
     }
 
-    fn server(&mut self, role: Role, to_cluster: bool) -> Checked {
+    fn server(&mut self, role: Role, to_cluster: bool) -> CheckResult {
         let info = Info::parse(&self.ask(&["INFO", "all"])?.text());
         self.report.is_in_cluster = info.is_in_cluster();
         self.report.has_sentinels =
@@ -160,7 +160,7 @@ impl Inspector<'_> {
         if info.text("aof_enabled") == "1" {
             let text = "its AOF may contain commands and keys that the server no longer shows. Before starting Balas on it, \
                 run 'balas check-config --load-data' on that machine, then BGREWRITEAOF if that fails";
-            self.report.add(Weight::Note, text);
+            self.report.add(Severity::Note, text);
         }
         if role != Role::Master {
             return Ok(());
@@ -175,30 +175,30 @@ impl Inspector<'_> {
             let is_internal = INTERNAL_COMMANDS.iter().any(|start| name.starts_with(start));
             if !is_internal && !(self.abilities.has_command)(&name) {
                 let name = name.to_ascii_uppercase().replace('|', " ");
-                self.report.add(Weight::Blocker, format!("the command {name} is in use"));
+                self.report.add(Severity::Blocker, format!("the command {name} is in use"));
             }
         }
     }
 
-    fn modules(&mut self) -> Checked {
+    fn modules(&mut self) -> CheckResult {
         for module in self.ask(&["MODULE", "LIST"])?.items().iter().map(Info::from_pairs) {
             let name = module.text("name");
             match Module::named(name.as_bytes()) {
                 Some(Module::Search) => {
                     for index in self.ask(&["FT._LIST"])?.items() {
                         self.report.add(
-                            Weight::Note,
+                            Severity::Note,
                             format!("the index '{}' must be recreated in Balas: use 'balas copy-indexes'", index.text()),
                         );
                     }
                 }
                 _ if name == "json" => self.report.add(
-                    Weight::Note,
+                    Severity::Note,
                     "this check does not read JSON documents. 'balas check-rdb' lists those that cannot be migrated"
                         .to_owned(),
                 ),
                 None if !BUNDLED_MODULES.contains(&name) => {
-                    self.report.add(Weight::Blocker, format!("the module '{name}' is loaded"))
+                    self.report.add(Severity::Blocker, format!("the module '{name}' is loaded"))
                 }
                 _ => {}
             }
@@ -207,19 +207,19 @@ impl Inspector<'_> {
     }
 
     /// Returns the lines of ACL LIST, and `masteruser`.
-    fn configuration(&mut self) -> Checked<(Vec<String>, String)> {
+    fn configuration(&mut self) -> CheckResult<(Vec<String>, String)> {
         let directives = self.ask(&["CONFIG", "GET", "*"])?;
         let directives = directives.items().chunks_exact(2).map(|pair| (pair[0].text(), pair[1].text()));
         let acl_lines: Vec<String> = self.ask(&["ACL", "LIST"])?.items().iter().map(Value::text).collect();
         let mut directives = BTreeMap::from_iter(directives);
         let (errors, warnings) = (self.abilities.review)(&directives, &acl_lines);
-        errors.into_iter().for_each(|text| self.report.add(Weight::Blocker, text));
-        warnings.into_iter().for_each(|text| self.report.add(Weight::Note, text));
+        errors.into_iter().for_each(|text| self.report.add(Severity::Blocker, text));
+        warnings.into_iter().for_each(|text| self.report.add(Severity::Note, text));
         let masteruser = ["masteruser", "primaryuser"].into_iter().find_map(|name| directives.remove(name));
         Ok((acl_lines, masteruser.unwrap_or_default()))
     }
 
-    fn keys(&mut self, info: &Info, commands: &[String]) -> Checked {
+    fn keys(&mut self, info: &Info, commands: &[String]) -> CheckResult {
         // Every data type has its own commands, so no scan is needed if Balas supports all of the server's commands.
         if !commands.is_empty() && commands.iter().all(|name| (self.abilities.has_command)(name)) {
             return Ok(());
@@ -230,7 +230,7 @@ impl Inspector<'_> {
                 let title = UnsupportedType::named(&name)
                     .map_or_else(|| format!("keys of type '{name}'"), |known| known.title.into());
                 self.report
-                    .add(Weight::Blocker, format!("{title}: {count} in database {db}, such as '{key}'"));
+                    .add(Severity::Blocker, format!("{title}: {count} in database {db}, such as '{key}'"));
             }
         }
         Ok(())

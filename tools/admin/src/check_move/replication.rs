@@ -1,6 +1,6 @@
 //! Finds out whether a master accepts a replica, without starting a sync.
 
-use super::inspect::{Abilities, Report, Weight};
+use super::inspect::{ServerChecks, Report, Severity};
 use client::{Client, ClientError};
 
 const CONSEQUENCE: &str = "which live migration and 'balas backup' require. Migrate the data with an RDB file or 'balas backup --scan' instead";
@@ -11,7 +11,7 @@ pub(super) fn inspect(
     client: &mut Client,
     acl_lines: &[String],
     masteruser: &str,
-    abilities: Abilities,
+    abilities: ServerChecks,
     report: &mut Report,
 ) -> Result<(), ClientError> {
     for command in ["PSYNC", "REPLCONF"] {
@@ -19,7 +19,7 @@ pub(super) fn inspect(
         match client.call(&[command]) {
             Err(ClientError::Reply(text)) if text.starts_with("NOPERM") || text.contains("wrong number") => {}
             Err(ClientError::Reply(_)) => {
-                report.add(Weight::Blocker, format!("it does not support {command}, {CONSEQUENCE}"));
+                report.add(Severity::Blocker, format!("it does not support {command}, {CONSEQUENCE}"));
                 return Ok(());
             }
             reply => drop(reply?),
@@ -34,13 +34,13 @@ pub(super) fn inspect(
     match allowed[..] {
         // An empty list means that ACL LIST was rejected, which has already been reported.
         _ if users.is_empty() || allowed.contains(&masteruser) => {}
-        [] => report.add(Weight::Blocker, format!("no user may run PSYNC and REPLCONF, {CONSEQUENCE}")),
+        [] => report.add(Severity::Blocker, format!("no user may run PSYNC and REPLCONF, {CONSEQUENCE}")),
         _ => {
             let text = format!(
                 "the user '{masteruser}' may not run PSYNC and REPLCONF. For masteruser and 'balas backup', choose one that may: {}",
                 allowed.join(", ")
             );
-            report.add(Weight::Note, text);
+            report.add(Severity::Note, text);
         }
     }
     Ok(())

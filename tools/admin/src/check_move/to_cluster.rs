@@ -1,15 +1,15 @@
 //! `--to-cluster`: finds features in use that behave differently in a cluster.
 
-use super::inspect::{Abilities, Report, Weight, used_commands};
+use super::inspect::{ServerChecks, Report, Severity, used_commands};
 use client::{Client, ClientError, Info, attribute};
 use std::collections::{BTreeMap, BTreeSet};
 use survey::table::plural;
 
 const ONLY_DATABASE_0: &str = "a cluster has only database 0 unless you set cluster-databases";
 /// Commands that need several databases. SELECT is not among them, because many clients send `SELECT 0`.
-const OF_DATABASES: [&str; 2] = ["move", "swapdb"];
+const MULTI_DB_COMMANDS: [&str; 2] = ["move", "swapdb"];
 /// Commands that see only the keys of one master.
-const OF_ALL_KEYS: [&str; 6] = ["dbsize", "flushall", "flushdb", "keys", "randomkey", "scan"];
+const WHOLE_KEYSPACE_COMMANDS: [&str; 6] = ["dbsize", "flushall", "flushdb", "keys", "randomkey", "scan"];
 /// The approximate length of a line of CLIENT LIST.
 const CLIENT_LINE_BYTES: u64 = 500;
 /// A reply of this size is requested even from a full cache.
@@ -24,13 +24,13 @@ pub(super) fn inspect_clients(
     let unchecked = |reason| format!("clients may use databases other than 0: CLIENT LIST {reason}");
     let reply_bytes = info.number("connected_clients").unwrap_or(0).saturating_mul(CLIENT_LINE_BYTES);
     if info.free_bytes().is_some_and(|free| reply_bytes > (free / 2).max(SMALL_REPLY_BYTES)) {
-        report.add(Weight::Note, unchecked("was skipped because its reply could evict keys"));
+        report.add(Severity::Note, unchecked("was skipped because its reply could evict keys"));
         return Ok(());
     }
     // Replication links keep the database of their last write, and subscribers use no keys.
     let list = match client.call(&["CLIENT", "LIST", "TYPE", "normal"]) {
         Err(error) if error.is_unavailable() => {
-            report.add(Weight::Note, unchecked("was rejected"));
+            report.add(Severity::Note, unchecked("was rejected"));
             return Ok(());
         }
         reply => reply?.text(),
@@ -41,7 +41,7 @@ pub(super) fn inspect_clients(
     }
     for (db, &count) in clients.range(1..) {
         report.add(
-            Weight::Blocker,
+            Severity::Blocker,
             format!("database {db} is selected by {}, but {ONLY_DATABASE_0}", plural(count, "client")),
         );
     }
@@ -49,10 +49,10 @@ pub(super) fn inspect_clients(
 }
 
 /// `info` is the reply to `INFO all`.
-pub(super) fn inspect(info: &Info, abilities: Abilities, report: &mut Report) {
+pub(super) fn inspect(info: &Info, abilities: ServerChecks, report: &mut Report) {
     for (db, keys) in info.databases().filter(|&(db, keys)| db > 0 && keys > 0) {
         let text = format!("database {db} has {}, but {ONLY_DATABASE_0}", plural(keys, "key"));
-        report.add(Weight::Blocker, text);
+        report.add(Severity::Blocker, text);
     }
     let used = BTreeSet::from_iter(used_commands(info));
     let mut add = |weight, is_meant: &dyn Fn(&str) -> bool, what: &str| {
@@ -62,15 +62,15 @@ pub(super) fn inspect(info: &Info, abilities: Abilities, report: &mut Report) {
             report.add(weight, format!("{what}: {names}"));
         }
     };
-    add(Weight::Blocker, &|name| OF_DATABASES.contains(&name), "multi-database commands are in use");
+    add(Severity::Blocker, &|name| MULTI_DB_COMMANDS.contains(&name), "multi-database commands are in use");
     add(
-        Weight::Note,
+        Severity::Note,
         &abilities.needs_one_slot,
         "these commands fail with CROSSSLOT if their keys are in different slots",
     );
     add(
-        Weight::Note,
-        &|name| OF_ALL_KEYS.contains(&name),
+        Severity::Note,
+        &|name| WHOLE_KEYSPACE_COMMANDS.contains(&name),
         "these commands will see only the keys of one master",
     );
 }

@@ -19,14 +19,14 @@ fn setups(cluster: &mut Cluster) -> Result<Vec<(Address, Setup)>, Error> {
 
 /// The settings to copy from the existing nodes to a new one.
 #[derive(Default)]
-pub(super) struct Alignment {
+pub(super) struct SettingsCopyPlan {
     /// The lines of the plan.
     pub steps: Vec<String>,
-    changes: Vec<Change>,
+    changes: Vec<SettingChange>,
     saves: Vec<Command>,
 }
 
-struct Change {
+struct SettingChange {
     topic: Topic,
     name: Vec<u8>,
     /// The value before the change.
@@ -35,31 +35,31 @@ struct Change {
     command: Command,
 }
 
-/// The name of the [`Change`] that sets `masteruser` and `masterauth`.
+/// The name of the [`SettingChange`] that sets `masteruser` and `masterauth`.
 const LINK: &[u8] = b"masterauth";
 
 /// Directives whose values have several spellings, so the reported value may not change after CONFIG SET.
 const SPELLED_FREELY: [&[u8]; 4] =
     [b"maxmemory", b"maxmemory-clients", b"client-output-buffer-limit", b"notify-keyspace-events"];
 
-impl Alignment {
+impl SettingsCopyPlan {
     /// Plans to copy the majority's settings to a new member, unless `keeps_own` is set, and warns about any that are
     /// not copied. Changes no node, but records the [planned](Member::planned) directives, which slot planning depends
     /// on.
-    pub(super) fn plan(cluster: &mut Cluster, new: usize, keeps_own: bool) -> Result<Alignment, Error> {
+    pub(super) fn plan(cluster: &mut Cluster, new: usize, keeps_own: bool) -> Result<SettingsCopyPlan, Error> {
         let all = setups(cluster)?;
         let mut others = Vec::from_iter(all.iter().map(|(address, setup)| (address, setup)));
         let (address, own) = others.remove(new);
         let (kept, gaps): (Vec<_>, Vec<_>) =
             alignment::gaps(own, &others).into_iter().partition(|gap| keeps_own || protects_node(gap));
-        let mut plan = Alignment::default();
+        let mut plan = SettingsCopyPlan::default();
         let give = |what: &str| format!("Copy {what} from the other nodes to {address}.");
         for gap in &gaps {
             plan.steps.push(give(&gap.describe()));
             let name = gap.name.to_vec();
             let old = gap.own.map(Vec::from);
             let wanted = gap.wanted.to_vec();
-            plan.changes.push(Change { topic: gap.topic, name, old, wanted, command: gap.command() });
+            plan.changes.push(SettingChange { topic: gap.topic, name, old, wanted, command: gap.command() });
         }
         note_directives(&mut cluster.members[new], &gaps)?;
         let can_link = |setup: &Setup| {
@@ -73,7 +73,7 @@ impl Alignment {
             let [user, password] = ["masteruser", "masterauth"].map(|name| bytes_of(&reply, name));
             let command = command(&[&"CONFIG", &"SET", &"masteruser", &user, &"masterauth", &password]);
             plan.steps.push(give("masteruser and masterauth"));
-            plan.changes.push(Change {
+            plan.changes.push(SettingChange {
                 topic: Topic::Directive,
                 name: LINK.to_vec(),
                 old: None,
@@ -128,7 +128,7 @@ impl Alignment {
     }
 }
 
-impl Change {
+impl SettingChange {
     /// Whether `setup` reflects this change. The check is lenient, because server versions format rules and values
     /// differently. Settings that the node does not report count as applied.
     fn is_in(&self, setup: &Setup) -> bool {

@@ -3,7 +3,7 @@
 //! The nodes keep using their own addresses among themselves. So do the tools that open the folder afterward, see
 //! [`Auth::wants_internal_addresses`].
 
-use crate::args::announce::{Announce, Mapping};
+use crate::args::announce::{Announce, PortMapping};
 use client::Auth;
 use common::approval::{Permit, Plan};
 use common::print_line;
@@ -81,7 +81,7 @@ fn set(member: &mut Member, pairs: &[&str]) -> Result<(), Error> {
 }
 
 /// Returns the mapped port for the port of each node.
-fn mapped_ports(folder: &DeploymentFolder, mappings: &[Mapping]) -> Result<BTreeMap<u16, u16>, Error> {
+fn mapped_ports(folder: &DeploymentFolder, mappings: &[PortMapping]) -> Result<BTreeMap<u16, u16>, Error> {
     let invalid = |problem: String| {
         let all: Vec<String> = folder.nodes.iter().map(|node| node.port.to_string()).collect();
         Err(Error::Usage(format!(
@@ -90,7 +90,7 @@ fn mapped_ports(folder: &DeploymentFolder, mappings: &[Mapping]) -> Result<BTree
         )))
     };
     let mut ports = BTreeMap::new();
-    for &Mapping { port, mapped } in mappings {
+    for &PortMapping { port, mapped } in mappings {
         if !folder.nodes.iter().any(|node| node.port == port) {
             return invalid(format!("no node has port {port}"));
         }

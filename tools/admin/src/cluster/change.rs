@@ -3,7 +3,7 @@
 
 use super::progress::Bar;
 use crate::args::Seed;
-use crate::args::resize::Change;
+use crate::args::resize::ResizeOptions;
 use client::Address;
 use client::topology::{Node, SlotRange};
 use common::approval::{Approval, Consent, Data, Loss, Permit, Plan};
@@ -36,7 +36,7 @@ const EARLIER_RUN: &str = "an earlier, interrupted operation was completed, as s
 /// The slots that need each repair.
 type Repairs = BTreeMap<Repair, Vec<u16>>;
 
-pub(super) struct Changer<'a> {
+pub(super) struct ClusterOperation<'a> {
     pub cluster: Cluster,
     /// The steps and data losses awaiting the user's approval.
     pub plan: Plan,
@@ -48,15 +48,15 @@ pub(super) struct Changer<'a> {
     has_finished_earlier_run: bool,
 }
 
-impl<'a> Changer<'a> {
-    pub(super) fn connect(args: &Change, interrupt: &'a Interrupt) -> Result<Changer<'a>, Error> {
+impl<'a> ClusterOperation<'a> {
+    pub(super) fn connect(args: &ResizeOptions, interrupt: &'a Interrupt) -> Result<ClusterOperation<'a>, Error> {
         let options = KeyOptions { is_forced: args.key_by_key, ..KeyOptions::default() };
-        Ok(Changer { options, ..Changer::at(&args.seed, args.consent, interrupt)? })
+        Ok(ClusterOperation { options, ..ClusterOperation::at(&args.seed, args.consent, interrupt)? })
     }
 
-    pub(super) fn at(seed: &Seed, consent: Consent, interrupt: &'a Interrupt) -> Result<Changer<'a>, Error> {
+    pub(super) fn at(seed: &Seed, consent: Consent, interrupt: &'a Interrupt) -> Result<ClusterOperation<'a>, Error> {
         let cluster = Cluster::enter(&seed.node, &seed.login.auth()?)?;
-        Ok(Changer {
+        Ok(ClusterOperation {
             cluster,
             plan: Plan::default(),
             consent,

@@ -1,7 +1,7 @@
 //! `check`: reports whether all slots are covered, all nodes agree, and clients are served.
 
 use super::report::Report;
-use crate::args::Inspect;
+use crate::args::InspectArgs;
 use client::topology::Node;
 use client::{Address, Auth};
 use common::print_line;
@@ -108,7 +108,7 @@ pub(super) fn print_migrations(survey: &Survey) {
     }
 }
 
-pub(super) fn run(args: &Inspect) -> Result<(), Error> {
+pub(super) fn run(args: &InspectArgs) -> Result<(), Error> {
     let survey = survey_for_report(&args.seed.node, &args.seed.login.auth()?)?;
     let view = survey.view();
     let warning = rules::warning(&survey);

@@ -1,7 +1,7 @@
 //! `recover --data-from`: makes one node the master of its shard, whatever state the shard is in, and lets the others copy it.
 
-use super::change::Changer;
-use crate::chosen_data::{self, COPY_TIMEOUT_MS, Holder};
+use super::change::ClusterOperation;
+use crate::chosen_data::{self, COPY_TIMEOUT_MS, ShardNodeInfo};
 use client::Address;
 use client::topology::Node;
 use common::print_line;
@@ -10,7 +10,7 @@ use operations::steady;
 use operations::takeover::Outage;
 use survey::Error;
 
-pub(super) fn run(changer: &mut Changer<'_>, name: &str) -> Result<(), Error> {
+pub(super) fn run(changer: &mut ClusterOperation<'_>, name: &str) -> Result<(), Error> {
     let Node { id, address, .. } = changer.require(name)?.clone();
     let cluster = &mut changer.cluster;
     let silent = || Error::refused(&address, "is unreachable or still loading its data");
@@ -84,7 +84,7 @@ fn peers_of(cluster: &Cluster, id: &str) -> Vec<Node> {
     shard
 }
 
-fn holders(cluster: &mut Cluster, nodes: &[Node]) -> Vec<Holder> {
+fn holders(cluster: &mut Cluster, nodes: &[Node]) -> Vec<ShardNodeInfo> {
     let mut info = |node: &Node| cluster.find(&node.id).and_then(|at| cluster.members[at].client.info().ok());
     nodes.iter().map(|node| (node.address.clone(), info(node))).collect()
 }

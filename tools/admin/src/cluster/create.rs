@@ -16,7 +16,7 @@ use survey::{Error, Interrupt, Survey};
 const HEALTHY_TIMEOUT_MS: u64 = 60_000;
 
 pub(super) fn run(args: &Create, interrupt: &Interrupt) -> Result<(), Error> {
-    let mut draft = Draft::new(&args.nodes, usize::from(args.replicas), &args.login.auth()?)?;
+    let mut draft = PlannedCluster::new(&args.nodes, usize::from(args.replicas), &args.login.auth()?)?;
     let plan = draft.plan()?;
     // The nodes have no keys, and `--replicas` asks for copies of the masters.
     let permit = Permit::of(&plan.losses);
@@ -29,17 +29,17 @@ pub(super) fn run(args: &Create, interrupt: &Interrupt) -> Result<(), Error> {
 }
 
 /// Empty nodes, and the slots and roles that they will get.
-pub(super) struct Draft {
+pub(super) struct PlannedCluster {
     cluster: Cluster,
     layout: plan::Plan,
 }
 
-impl Draft {
-    pub(super) fn new(nodes: &[Address], replicas: usize, auth: &Auth) -> Result<Draft, Error> {
-        Draft::with_layout(nodes, plan::plan(nodes, replicas)?, auth)
+impl PlannedCluster {
+    pub(super) fn new(nodes: &[Address], replicas: usize, auth: &Auth) -> Result<PlannedCluster, Error> {
+        PlannedCluster::with_layout(nodes, plan::plan(nodes, replicas)?, auth)
     }
 
-    pub(super) fn with_layout(nodes: &[Address], layout: plan::Plan, auth: &Auth) -> Result<Draft, Error> {
+    pub(super) fn with_layout(nodes: &[Address], layout: plan::Plan, auth: &Auth) -> Result<PlannedCluster, Error> {
         let mut members = Vec::with_capacity(nodes.len());
         for address in nodes {
             require_one_node(address, auth)?;
@@ -47,7 +47,7 @@ impl Draft {
             creator::require_empty(&mut member)?;
             creator::enlist(&mut members, member)?;
         }
-        Ok(Draft { cluster: Cluster::of_strangers(members, auth), layout })
+        Ok(PlannedCluster { cluster: Cluster::of_strangers(members, auth), layout })
     }
 
     fn plan(&mut self) -> Result<Plan, Error> {

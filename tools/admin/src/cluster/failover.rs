@@ -30,7 +30,7 @@ const STEP_TIMEOUT_MS: u64 = 30_000;
 /// How long a new master may answer NOREPLICAS before the test concludes that it needs the old one as a replica.
 const OTHER_REPLICAS_MS: u64 = 3000;
 
-struct Test<'a> {
+struct FailoverRun<'a> {
     folder: &'a DeploymentFolder,
     auth: &'a Auth,
     interrupt: &'a Interrupt,
@@ -59,7 +59,7 @@ struct Outage {
 }
 
 /// The writes that the client made before the master was killed.
-struct Writes {
+struct WriteCounts {
     acknowledged: u64,
     lost: u64,
 }
@@ -74,7 +74,7 @@ pub(super) fn run(args: &FailoverTest, interrupt: &Interrupt) -> Result<(), Erro
     check::report(&rules::cluster::problems(&survey))?;
     check::print_warnings(&survey);
 
-    let test = Test::plan(&folder, args.master_of.as_deref(), &survey, &auth, interrupt)?;
+    let test = FailoverRun::plan(&folder, args.master_of.as_deref(), &survey, &auth, interrupt)?;
     let Some(approval) = test.approve(args.consent)? else { return Ok(()) };
     test.write(survey.view())?;
     print_line!("Wrote {KEYS} keys; the replicas have them.");
@@ -89,7 +89,7 @@ pub(super) fn run(args: &FailoverTest, interrupt: &Interrupt) -> Result<(), Erro
         .and_then(|mut started| started.wait_ready(&auth, &Interrupt::default()).map(|()| started));
     // The test does not depend on the dashboard.
     let _ = super::dashboard::open(test.victim, &auth);
-    let (outage, Writes { acknowledged, lost }) = outage?;
+    let (outage, WriteCounts { acknowledged, lost }) = outage?;
     restarted?;
     test.verify_return()?;
     test.clean_up();
@@ -125,7 +125,7 @@ pub(super) fn run(args: &FailoverTest, interrupt: &Interrupt) -> Result<(), Erro
     Ok(())
 }
 
-impl<'a> Test<'a> {
+impl<'a> FailoverRun<'a> {
     /// Selects the first master that has slots and a replica, or the master of `key`.
     fn plan(
         folder: &'a DeploymentFolder,
@@ -133,7 +133,7 @@ impl<'a> Test<'a> {
         survey: &Survey,
         auth: &'a Auth,
         interrupt: &'a Interrupt,
-    ) -> Result<Test<'a>, Error> {
+    ) -> Result<FailoverRun<'a>, Error> {
         let replicas = |node: &Node| -> Vec<Address> {
             survey.view().replicas_of(&node.id).map(|replica| replica.address.clone()).collect()
         };
@@ -154,7 +154,7 @@ impl<'a> Test<'a> {
         let prefix = format!("balas:failover:{}", std::process::id());
         let in_sync = survey.info(&node).map(InSync::of).unwrap_or_default();
         let promises_no_loss = in_sync.status == InSyncStatus::Replicated && in_sync.warning.is_none();
-        Ok(Test {
+        Ok(FailoverRun {
             folder,
             auth,
             interrupt,
@@ -213,7 +213,7 @@ impl<'a> Test<'a> {
         replicas::wait_caught_up(master, &self.replicas, self.auth, STEP_TIMEOUT_MS, self.interrupt)
     }
 
-    fn kill_and_verify(&self, approval: &Approval) -> Result<(Outage, Writes), Error> {
+    fn kill_and_verify(&self, approval: &Approval) -> Result<(Outage, WriteCounts), Error> {
         approval.require(self.loss().as_slice())?;
         let master = Client::open(&self.node.address, self.auth)?;
         let (outage, acknowledged) =
@@ -242,14 +242,14 @@ impl<'a> Test<'a> {
     }
 
     /// Compares the counter with the highest value that the victim acknowledged.
-    fn report_losses(&self, acknowledged: u64) -> Result<Writes, Error> {
+    fn report_losses(&self, acknowledged: u64) -> Result<WriteCounts, Error> {
         let key = self.counter_key();
         let kept = self.router().call(&key, &["GET", &key])?.text().parse().unwrap_or(0);
         let lost = acknowledged.saturating_sub(kept);
         print_line!(
             "A client kept writing until the master was killed: {lost} of {acknowledged} acknowledged writes were lost."
         );
-        Ok(Writes { acknowledged, lost })
+        Ok(WriteCounts { acknowledged, lost })
     }
 
     /// Kills the victim. Then repeats a write on its replicas until one of them answers as the master.

@@ -1,7 +1,7 @@
 //! `rebalance`: distributes slots, keys, memory or CPU time evenly across the masters.
 
-use super::change::Changer;
-use crate::args::resize::{Measure, Rebalance};
+use super::change::ClusterOperation;
+use crate::args::resize::{BalanceMetric, Rebalance};
 use common::approval::Permit;
 use common::print_line;
 use operations::cluster::Cluster;
@@ -12,7 +12,7 @@ use survey::table::{self, Align, Table};
 use survey::{Error, Interrupt};
 
 /// The load of each slot.
-struct Loads {
+struct SlotLoads {
     /// The name of the metric, such as `keys`.
     name: &'static str,
     by_slot: Vec<u64>,
@@ -22,7 +22,7 @@ struct Loads {
 }
 
 pub(super) fn run(args: &Rebalance, interrupt: &Interrupt) -> Result<(), Error> {
-    let changer = &mut Changer::connect(&args.change, interrupt)?;
+    let changer = &mut ClusterOperation::connect(&args.change, interrupt)?;
     if args.roles {
         return super::roles::run(changer);
     }
@@ -45,7 +45,7 @@ pub(super) fn run(args: &Rebalance, interrupt: &Interrupt) -> Result<(), Error> 
         }
     };
     print_line!("{}", comparison(cluster, &masters, &plan.transfers, loads.as_ref()));
-    if let Some(Loads { name, by_slot, format, .. }) = &loads {
+    if let Some(SlotLoads { name, by_slot, format, .. }) = &loads {
         for &(slot, owner) in &plan.too_heavy {
             let load = format(by_slot[usize::from(slot)]);
             let owner = &cluster.node(masters[owner]).address;
@@ -84,30 +84,30 @@ fn weight_of(cluster: &Cluster, master: usize, given: &[(String, f32)]) -> f32 {
 }
 
 /// Returns `None` if only the number of slots matters.
-fn measure(cluster: &mut Cluster, args: &Rebalance, interrupt: &Interrupt) -> Result<Option<Loads>, Error> {
+fn measure(cluster: &mut Cluster, args: &Rebalance, interrupt: &Interrupt) -> Result<Option<SlotLoads>, Error> {
     Ok(Some(match args.by {
-        Measure::Slots => return Ok(None),
-        Measure::Keys => Loads {
+        BalanceMetric::Slots => return Ok(None),
+        BalanceMetric::Keys => SlotLoads {
             name: "keys",
             by_slot: measured::keys(cluster)?,
             format: |keys| keys.to_string(),
             tolerance: 0.02,
         },
-        Measure::Memory => {
+        BalanceMetric::Memory => {
             let by_slot = measured::memory_bytes(cluster, interrupt, |address| {
                 let samples = measured::SAMPLES_PER_SLOT;
                 print_line!(
                     "{address} does not report memory usage per slot: estimating it from {samples} keys per slot."
                 );
             })?;
-            Loads { name: "memory", by_slot, format: table::bytes, tolerance: 0.02 }
+            SlotLoads { name: "memory", by_slot, format: table::bytes, tolerance: 0.02 }
         }
-        Measure::Cpu => {
+        BalanceMetric::Cpu => {
             let meter = measured::CpuMeter::start(cluster)?;
             print_line!("Measuring the CPU time of each slot for {} s.", args.measure_for);
             let by_slot = meter.nanos_per_s(cluster, args.measure_for * 1000, interrupt)?;
             // CPU measurements are noisy, so the tolerance is higher.
-            Loads {
+            SlotLoads {
                 name: "CPU time",
                 by_slot,
                 format: |nanos| format!("{:.2} %", nanos as f64 / 1e7),
@@ -118,7 +118,7 @@ fn measure(cluster: &mut Cluster, args: &Rebalance, interrupt: &Interrupt) -> Re
 }
 
 /// Returns a table with the slots and the load of each master, before and after the transfers.
-fn comparison(cluster: &Cluster, masters: &[usize], plan: &[Transfer], loads: Option<&Loads>) -> Table {
+fn comparison(cluster: &Cluster, masters: &[usize], plan: &[Transfer], loads: Option<&SlotLoads>) -> Table {
     let mut columns = vec![("master", Align::Left), ("slots", Align::Right), ("after", Align::Right)];
     columns.extend(loads.iter().flat_map(|loads| [(loads.name, Align::Right), ("after", Align::Right)]));
     let mut table = Table::new(&columns);

@@ -6,7 +6,7 @@
 //!
 //! The command keeps no state, so it can be resumed by running it again.
 
-use super::change::Changer;
+use super::change::ClusterOperation;
 use crate::args::roles::Recover;
 use client::topology::Node;
 use common::approval::{Data, Keys, Loss, Permit, Plan};
@@ -24,7 +24,7 @@ and one side's writes are lost when the partition heals.";
 pub(super) fn run(args: &Recover) -> Result<(), Error> {
     // Ctrl-C can simply kill the process, even at the prompt, because there is nothing to undo.
     let interrupt = &Interrupt::default();
-    let changer = &mut Changer::at(&args.seed, args.consent, interrupt)?;
+    let changer = &mut ClusterOperation::at(&args.seed, args.consent, interrupt)?;
     if let Some(name) = &args.data_from {
         return super::choose::run(changer, name);
     }
@@ -225,7 +225,7 @@ fn not_serving(cluster: &mut Cluster) -> Option<String> {
 }
 
 /// Waits until the cluster is available, and prints the remaining steps. Fails if a shard still has no master.
-fn conclude(changer: &mut Changer<'_>, before: &Outage) -> Result<(), Error> {
+fn conclude(changer: &mut ClusterOperation<'_>, before: &Outage) -> Result<(), Error> {
     let left = Outage::of(&mut changer.cluster)?.shards;
     if left.is_empty() {
         changer.wait(not_serving)?;

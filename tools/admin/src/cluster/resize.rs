@@ -1,8 +1,8 @@
 //! `add-node`, `remove-node` and `fix`. Like `rebalance`, they plan from the cluster's current state and skip completed
 //! steps, so they can be resumed by running them again.
 
-use super::align::Alignment;
-use super::change::Changer;
+use super::align::SettingsCopyPlan;
+use super::change::ClusterOperation;
 use super::steps::Runner;
 use crate::args::resize::{AddNode, Fix, RemoveNode, ResizeCommand};
 use client::Address;
@@ -30,7 +30,7 @@ pub(super) fn run(command: ResizeCommand, interrupt: &Interrupt) -> Result<(), E
 }
 
 fn add_node(args: &AddNode, interrupt: &Interrupt) -> Result<(), Error> {
-    let changer = &mut Changer::connect(&args.change, interrupt)?;
+    let changer = &mut ClusterOperation::connect(&args.change, interrupt)?;
     require_one_node(&args.node, &changer.cluster.auth)?;
     changer.wait_at_most(steady::PATIENCE_MS, steady::handshake_of(&args.node, &changer.cluster.auth)?)?;
     finish_meeting(changer, &args.node)?;
@@ -47,10 +47,10 @@ fn add_node(args: &AddNode, interrupt: &Interrupt) -> Result<(), Error> {
     let master = choose_master(changer, args, &member)?;
     let known = changer.cluster.find(&member.node.id);
     let (subject, alignment) = match known {
-        Some(known) => (known, Alignment::default()),
+        Some(known) => (known, SettingsCopyPlan::default()),
         None => {
             let new = enlist(&mut changer.cluster, member)?;
-            (new, Alignment::plan(&mut changer.cluster, new, args.keep_settings)?)
+            (new, SettingsCopyPlan::plan(&mut changer.cluster, new, args.keep_settings)?)
         }
     };
     let mut facts = facts_of(&mut changer.cluster);
@@ -99,7 +99,7 @@ fn facts_of(cluster: &mut Cluster) -> Facts {
 
 /// Completes an interrupted join. A node that crashes while joining can forget the members that already know it, and
 /// would then ignore their pings forever.
-fn finish_meeting(changer: &mut Changer<'_>, address: &Address) -> Result<(), Error> {
+fn finish_meeting(changer: &mut ClusterOperation<'_>, address: &Address) -> Result<(), Error> {
     let new = Member::connect_checked(address, &changer.cluster.auth)?;
     match changer.cluster.find(&new.node.id) {
         Some(member)
@@ -118,7 +118,7 @@ fn finish_meeting(changer: &mut Changer<'_>, address: &Address) -> Result<(), Er
 }
 
 /// Returns the master of the new node, if it becomes a replica.
-fn choose_master(changer: &mut Changer<'_>, args: &AddNode, new: &Member) -> Result<Option<usize>, Error> {
+fn choose_master(changer: &mut ClusterOperation<'_>, args: &AddNode, new: &Member) -> Result<Option<usize>, Error> {
     let in_need = facts_of(&mut changer.cluster).masters_in_need(&new.node.id).first().copied();
     let cluster = &changer.cluster;
     let master = match &args.replica_of {
@@ -182,7 +182,7 @@ fn enlist(cluster: &mut Cluster, mut new: Member) -> Result<usize, Error> {
 }
 
 fn remove_node(args: &RemoveNode, interrupt: &Interrupt) -> Result<(), Error> {
-    let changer = &mut Changer::connect(&args.change, interrupt)?;
+    let changer = &mut ClusterOperation::connect(&args.change, interrupt)?;
     let Some(node) = changer.lookup(&args.node)?.cloned() else { return finish_removal(changer, &args.node) };
     if changer.cluster.nodes().count() == 1 && node.slots.is_empty() {
         print_line!("{} does not belong to a cluster.", node.address);
@@ -207,7 +207,7 @@ fn remove_node(args: &RemoveNode, interrupt: &Interrupt) -> Result<(), Error> {
         subject,
         name: &node.address,
         waits_for_data: false,
-        alignment: Alignment::default(),
+        alignment: SettingsCopyPlan::default(),
     };
     if runner.approve_and_run(&steps)? {
         print_line!("{} has left the cluster.", node.address);
@@ -216,9 +216,9 @@ fn remove_node(args: &RemoveNode, interrupt: &Interrupt) -> Result<(), Error> {
 }
 
 /// Handles a node that the cluster does not know. If an earlier run has not reset it, it still knows the cluster.
-fn finish_removal(changer: &mut Changer<'_>, name: &str) -> Result<(), Error> {
+fn finish_removal(changer: &mut ClusterOperation<'_>, name: &str) -> Result<(), Error> {
     if let Ok(address) = name.parse::<Address>() {
-        let Changer { cluster, plan, .. } = changer;
+        let ClusterOperation { cluster, plan, .. } = changer;
         let member = Member::connect(&address, &cluster.auth)?;
         if cluster.is_known_to(&member) && member.node.slots.is_empty() {
             let removed = cluster.members.len();
@@ -236,7 +236,7 @@ fn finish_removal(changer: &mut Changer<'_>, name: &str) -> Result<(), Error> {
 }
 
 fn fix(args: &Fix, interrupt: &Interrupt) -> Result<(), Error> {
-    let changer = &mut Changer::connect(&args.change, interrupt)?;
+    let changer = &mut ClusterOperation::connect(&args.change, interrupt)?;
     if args.abandon_unreachable {
         losses::require_no_copy(&mut changer.cluster)?;
         changer.wait(steady::obstacle_to_abandoning)?;

@@ -9,7 +9,7 @@
 //! runs.
 
 use super::align;
-use super::change::Changer;
+use super::change::ClusterOperation;
 use crate::args::roles::Restart;
 use client::topology::Node;
 use client::{Address, Info};
@@ -27,8 +27,8 @@ use survey::{Error, Interrupt};
 /// The length of the node ID prefixes in the instructions for resuming.
 const SHORT_ID_LEN: usize = 8;
 
-struct Rollout<'a> {
-    changer: Changer<'a>,
+struct RollingRestart<'a> {
+    changer: ClusterOperation<'a>,
     args: &'a Restart,
     timeout_ms: u64,
     /// The IDs of the nodes still to be restarted, in order.
@@ -36,7 +36,7 @@ struct Rollout<'a> {
 }
 
 pub(super) fn run(args: &Restart, interrupt: &Interrupt) -> Result<(), Error> {
-    let mut changer = Changer::at(&args.seed, args.consent, interrupt)?;
+    let mut changer = ClusterOperation::at(&args.seed, args.consent, interrupt)?;
     let only = args.only.iter().map(|name| Ok(changer.require(name)?.id.clone()));
     let only: Vec<String> = only.collect::<Result<_, Error>>()?;
     let timeout_ms = args.timeout * 1000;
@@ -45,7 +45,7 @@ pub(super) fn run(args: &Restart, interrupt: &Interrupt) -> Result<(), Error> {
         changer.cluster.nodes().filter(|node| only.is_empty() || only.contains(&node.id)).cloned().collect();
     nodes.sort_by_key(|node| (node.is_master(), node.address.clone()));
     let left = nodes.iter().map(|node| node.id.clone()).collect();
-    let mut rollout = Rollout { changer, args, timeout_ms, left };
+    let mut rollout = RollingRestart { changer, args, timeout_ms, left };
     let mut plan = Plan::default();
     for (step, node) in (1..).zip(&nodes) {
         let member = rollout.member(&node.id)?;
@@ -67,7 +67,7 @@ pub(super) fn run(args: &Restart, interrupt: &Interrupt) -> Result<(), Error> {
     Ok(())
 }
 
-impl Rollout<'_> {
+impl RollingRestart<'_> {
     /// Returns the data loss from restarting a master that has neither a replica nor persistence.
     fn loss(&mut self, member: usize) -> Option<Loss> {
         let has_successor = self.successor(member).is_some();

@@ -1,7 +1,7 @@
 //! Exchanges the roles of masters and replicas. `failover` does it in one shard. `rebalance --roles` spreads the masters
 //! over the machines, with one handover after the other.
 
-use super::change::Changer;
+use super::change::ClusterOperation;
 use crate::args::roles::Failover;
 use client::topology::{Node, View};
 use common::approval::{Permit, Plan};
@@ -11,7 +11,7 @@ use survey::table::{Align, Table};
 use survey::{Error, Interrupt, machines};
 
 pub(super) fn failover(args: &Failover, interrupt: &Interrupt) -> Result<(), Error> {
-    let mut changer = Changer::at(&args.seed, args.consent, interrupt)?;
+    let mut changer = ClusterOperation::at(&args.seed, args.consent, interrupt)?;
     let timeout_ms = args.timeout * 1000;
     // Read the roles before waiting, so that a failover that happens in the meantime is not undone.
     let node = changer.require(&args.node)?;
@@ -39,7 +39,7 @@ fn step(old: &Node, new: &Node) -> String {
     format!("Make {} the master in place of {}.", new.address, old.address)
 }
 
-pub(super) fn run(changer: &mut Changer<'_>) -> Result<(), Error> {
+pub(super) fn run(changer: &mut ClusterOperation<'_>) -> Result<(), Error> {
     changer.wait(handover::obstacle)?;
     let view = known_view(changer);
     let shards = machines::shards(&view);
@@ -64,7 +64,7 @@ pub(super) fn run(changer: &mut Changer<'_>) -> Result<(), Error> {
 }
 
 /// Returns the nodes with the addresses at which they know each other.
-fn known_view(changer: &Changer<'_>) -> View {
+fn known_view(changer: &ClusterOperation<'_>) -> View {
     let cluster = &changer.cluster;
     let mut nodes: Vec<Node> =
         (0..cluster.members.len()).map(|member| cluster.as_known(member).clone()).collect();
@@ -72,7 +72,7 @@ fn known_view(changer: &Changer<'_>) -> View {
     View { nodes }
 }
 
-fn replace(changer: &mut Changer<'_>, old: &Node, new: &Node, timeout_ms: u64) -> Result<(), Error> {
+fn replace(changer: &mut ClusterOperation<'_>, old: &Node, new: &Node, timeout_ms: u64) -> Result<(), Error> {
     changer.interrupt.check()?;
     let cluster = &mut changer.cluster;
     let replica =

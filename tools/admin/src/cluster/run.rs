@@ -1,6 +1,6 @@
 //! `run`: runs a command against a temporary cluster, passing the addresses in environment variables.
 
-use super::temporary::Temporary;
+use super::temporary::TempDeployment;
 use crate::args::Run;
 use common::print_error;
 use local::blueprint::Blueprint;
@@ -26,7 +26,7 @@ pub(super) fn run(args: &Run, interrupt: &Interrupt) -> Result<ExitCode, Error> 
     let (program, program_args) = args.command.split_first().expect("the command is required");
     let options = args.nodes.options(Starter::Run);
     let blueprint = Blueprint::new(&options)?;
-    let mut cluster = Temporary::start(&blueprint, interrupt)?;
+    let mut cluster = TempDeployment::start(&blueprint, interrupt)?;
     interrupt.check()?;
     let mut child =
         match Command::new(program).args(program_args).envs(variables(&cluster.local.folder)).spawn() {

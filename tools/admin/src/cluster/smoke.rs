@@ -18,13 +18,13 @@ const READS: usize = 500;
 const HITS_PERCENT_MIN: usize = 95;
 
 /// Collects the results of the checks, and prints each unless JSON is wanted.
-struct Score {
+struct CheckResults {
     is_json: bool,
     checks: Vec<serde_json::Value>,
     failed: usize,
 }
 
-impl Score {
+impl CheckResults {
     fn say(&self, line: &str) {
         if !self.is_json {
             print_line!("{line}");
@@ -50,7 +50,7 @@ pub(super) fn run(args: &Test) -> Result<(), Error> {
     let prefix = format!("balas:test:{}", std::process::id());
     let plan = Plan::of_steps([format!("Write, read and delete temporary keys named {prefix}:*.")]);
     let Some(_) = plan.approve_briefly(&Permit::default(), args.consent)? else { return Ok(()) };
-    let mut score = Score { is_json: args.json, checks: Vec::new(), failed: 0 };
+    let mut score = CheckResults { is_json: args.json, checks: Vec::new(), failed: 0 };
 
     score.say("Connectivity");
     ping_all(&survey, auth, &mut score);
@@ -75,7 +75,7 @@ pub(super) fn run(args: &Test) -> Result<(), Error> {
     }
 }
 
-fn ping_all(survey: &Survey, auth: &Auth, score: &mut Score) {
+fn ping_all(survey: &Survey, auth: &Auth, score: &mut CheckResults) {
     for address in survey.view().members().map(|node| &node.address) {
         let pong = Client::connect(address, auth).and_then(|mut client| client.call(&["PING"]));
         let outcome = match pong {
@@ -87,7 +87,7 @@ fn ping_all(survey: &Survey, auth: &Auth, score: &mut Score) {
     }
 }
 
-fn state(survey: &Survey, score: &mut Score) {
+fn state(survey: &Survey, score: &mut CheckResults) {
     let states = survey.view().members().filter_map(|node| survey.sample(node).ok()?.cluster.as_ref());
     let ok_count = states.filter(|state| state.text("cluster_state") == "ok").count();
     let all = survey.view().members().count();
@@ -98,7 +98,7 @@ fn state(survey: &Survey, score: &mut Score) {
     score.check("slots", if covered == SLOT_COUNT { Ok(text) } else { Err(text) });
 }
 
-fn commands(router: &mut Router, prefix: &str, score: &mut Score) {
+fn commands(router: &mut Router, prefix: &str, score: &mut CheckResults) {
     let (key, counter) = (&format!("{prefix}:key"), &format!("{prefix}:counter"));
     // The counter expires, too. The checks below report any error.
     let _ = router.call(counter, &["SET", counter, "0", "EX", "60"]);

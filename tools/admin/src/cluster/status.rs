@@ -2,7 +2,7 @@
 
 use super::check;
 use super::report::Report;
-use crate::args::Inspect;
+use crate::args::InspectArgs;
 use client::topology::Node;
 use client::{Address, Info};
 use common::print_line;
@@ -10,7 +10,7 @@ use protocol::SLOT_COUNT;
 use survey::table::{self, Align, Table};
 use survey::{Error, InSync, InSyncStatus, Survey, rules};
 
-pub(super) fn run(args: &Inspect) -> Result<(), Error> {
+pub(super) fn run(args: &InspectArgs) -> Result<(), Error> {
     let survey = check::survey_for_report(&args.seed.node, &args.seed.login.auth()?)?;
     if args.json {
         return Report::of(&survey, None).print();

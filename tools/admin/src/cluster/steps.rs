@@ -1,7 +1,7 @@
 //! Prints and carries out the steps of `add-node` and `remove-node`.
 
-use super::align::Alignment;
-use super::change::Changer;
+use super::align::SettingsCopyPlan;
+use super::change::ClusterOperation;
 use client::topology::Node;
 use client::{Address, Client, MasterLink};
 use common::approval::{Approval, Permit};
@@ -13,7 +13,7 @@ use operations::{losses, membership, replicas, steady};
 use survey::{Error, Interrupt};
 
 pub(super) struct Runner<'a, 'i> {
-    pub changer: &'a mut Changer<'i>,
+    pub changer: &'a mut ClusterOperation<'i>,
     /// The node data used for planning. Its indexes match the cluster's members only until a step reloads the cluster.
     pub facts: Facts,
     /// The node that is added or removed, and its address in messages.
@@ -21,7 +21,7 @@ pub(super) struct Runner<'a, 'i> {
     pub name: &'a Address,
     pub waits_for_data: bool,
     /// The settings that [`Step::Align`] copies.
-    pub alignment: Alignment,
+    pub alignment: SettingsCopyPlan,
 }
 
 impl Runner<'_, '_> {
@@ -66,7 +66,7 @@ impl Runner<'_, '_> {
         let subject = self.subject;
         let name = self.name;
         let is_new = self.is_new();
-        let (node, Changer { cluster, plan, .. }) = (self.facts.node(subject), &mut *self.changer);
+        let (node, ClusterOperation { cluster, plan, .. }) = (self.facts.node(subject), &mut *self.changer);
         match step {
             Step::Align => plan.steps.extend(self.alignment.steps.clone()),
             Step::Join { master } if is_new => {
@@ -152,7 +152,7 @@ impl Runner<'_, '_> {
 
 /// Makes a node an empty master with an ID that no cluster knows.
 fn prepare_to_join(
-    changer: &mut Changer<'_>,
+    changer: &mut ClusterOperation<'_>,
     new: usize,
     stays_master: bool,
     approval: &Approval,
@@ -174,7 +174,7 @@ fn prepare_to_join(
 }
 
 /// Waits for the first sync of a replica. There is no timeout while the sync runs.
-fn wait_for_data(changer: &mut Changer<'_>, replica: &Address) -> Result<(), Error> {
+fn wait_for_data(changer: &mut ClusterOperation<'_>, replica: &Address) -> Result<(), Error> {
     loop {
         let mut is_syncing = false;
         let outcome = changer.wait_at_most(steady::PATIENCE_MS, |cluster| {

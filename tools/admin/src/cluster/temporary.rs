@@ -17,7 +17,7 @@ use survey::{Error, Interrupt};
 /// Startup is retried with new ports, because another program can take a free port before the node binds it.
 const ATTEMPTS_MAX: usize = 3;
 
-pub(super) struct Temporary<'a> {
+pub(super) struct TempDeployment<'a> {
     pub local: LocalDeployment<'a>,
     pub shape: Shape,
     pub interrupt: &'a Interrupt,
@@ -26,17 +26,17 @@ pub(super) struct Temporary<'a> {
     _cleaner: Cleaner,
 }
 
-impl<'a> Temporary<'a> {
+impl<'a> TempDeployment<'a> {
     /// Starts the nodes, and waits until the deployment is healthy.
     pub(super) fn start(blueprint: &'a Blueprint<'a>, interrupt: &'a Interrupt) -> Result<Self, Error> {
         blueprint.print_notes();
         for _ in 1..ATTEMPTS_MAX {
-            match Temporary::try_start(blueprint, interrupt) {
+            match TempDeployment::try_start(blueprint, interrupt) {
                 Err(Error::PortTaken { .. }) => {}
                 result => return result,
             }
         }
-        Temporary::try_start(blueprint, interrupt)
+        TempDeployment::try_start(blueprint, interrupt)
     }
 
     fn try_start(blueprint: &'a Blueprint<'a>, interrupt: &'a Interrupt) -> Result<Self, Error> {
@@ -49,7 +49,7 @@ impl<'a> Temporary<'a> {
         let cleaner = Cleaner::start(path.path())?;
         let folder = DeploymentFolder::create(&path.keep(), &nodes, &blueprint.record, tls)?;
         let local = LocalDeployment::new(folder, ports, blueprint.options, interrupt)?;
-        let mut temporary = Temporary { local, shape, interrupt, blueprint, nodes, _cleaner: cleaner };
+        let mut temporary = TempDeployment { local, shape, interrupt, blueprint, nodes, _cleaner: cleaner };
         temporary.start_new_nodes()?;
         Ok(temporary)
     }
@@ -73,7 +73,7 @@ impl<'a> Temporary<'a> {
     }
 }
 
-impl Drop for Temporary<'_> {
+impl Drop for TempDeployment<'_> {
     /// Kills and reaps the nodes, because PID 1 in a container may never reap zombies.
     fn drop(&mut self) {
         self.local.kill(|_| true);

@@ -7,7 +7,7 @@
 //! 5. Print the state until Ctrl-C, and then stop all nodes.
 
 use super::check;
-use super::create::Draft;
+use super::create::PlannedCluster;
 use super::report::Report;
 use super::{dashboard, status};
 use crate::args::Up;
@@ -94,7 +94,7 @@ pub(super) fn start(local: &mut LocalDeployment<'_>) -> Result<Survey, Error> {
     if masters < nodes {
         local.check_replica_login()?;
     }
-    let draft = Draft::with_layout(&addresses, layout(nodes.into(), masters.into()), auth)?;
+    let draft = PlannedCluster::with_layout(&addresses, layout(nodes.into(), masters.into()), auth)?;
     let survey = draft.create(&Approval::without_losses(), interrupt)?;
     if options.data.is_empty() {
         return Ok(survey);

@@ -6,8 +6,8 @@
 //! 3. Stop the clients, and look for their confirmed writes on the new master.
 
 use super::check::{self, SUBJECT};
-use super::handover::{self, Done, Handover, Method};
-use super::writer::{Asks, Target, Writer};
+use super::handover::{self, CompletedFailover, Handover, FailoverMethod};
+use super::writer::{MasterLookup, Target, Writer};
 use crate::args::{SentinelFailover, SentinelFailoverTest};
 use client::Address;
 use common::approval::{Approval, Data, Keys, Loss, Permit, Plan};
@@ -28,7 +28,7 @@ pub(super) fn run(args: &SentinelFailover, interrupt: &Interrupt) -> Result<(), 
     let logins = args.seed.login.load()?;
     let (name, group) = healthy_group(args, &logins)?;
     let old = group.first.views[0].master_address();
-    let method = Method::of(&group);
+    let method = FailoverMethod::of(&group);
     let mut plan = Plan::of_steps([format!("Replace the master of {name}, {old}, with a replica.")]);
     plan.steps.extend(method.warning());
     let question = (method.warning().is_some() && prompt::is_interactive()).then_some("Continue?");
@@ -36,7 +36,7 @@ pub(super) fn run(args: &SentinelFailover, interrupt: &Interrupt) -> Result<(), 
         return Ok(());
     };
     let handover = Handover { name: &name, old: &old, seed, logins: &logins, method };
-    let Done { master, .. } = handover.run(&approval, interrupt)?;
+    let CompletedFailover { master, .. } = handover.run(&approval, interrupt)?;
     print_line!("{master} is the master, and all Sentinels agree.");
     Ok(())
 }
@@ -46,7 +46,7 @@ pub(super) fn test(args: &SentinelFailoverTest, interrupt: &Interrupt) -> Result
     let (seed, logins) = (&args.failover.seed.sentinel, args.failover.seed.login.load()?);
     let (name, group) = healthy_group(&args.failover, &logins)?;
     let old = group.first.views[0].master_address();
-    let method = if args.no_pause { Method::Forced } else { Method::of(&group) };
+    let method = if args.no_pause { FailoverMethod::Forced } else { FailoverMethod::of(&group) };
     let Some(approval) = approve(args, &name, &old, &method)? else { return Ok(()) };
     let handover = Handover { name: &name, old: &old, seed, logins: &logins, method };
 
@@ -55,7 +55,7 @@ pub(super) fn test(args: &SentinelFailoverTest, interrupt: &Interrupt) -> Result
     let target = &target;
     let stop = &AtomicBool::new(false);
     let (failover, writers) = std::thread::scope(|scope| {
-        let writers = [Asks::AfterErrors, Asks::Always]
+        let writers = [MasterLookup::AfterErrors, MasterLookup::Always]
             .map(|asks| scope.spawn(move || Writer::new(target, asks).run(stop)));
         let failover = pause(WARM_UP_MS, interrupt).and_then(|()| handover.run(&approval, interrupt));
         stop.store(true, Ordering::Relaxed);
@@ -89,7 +89,7 @@ fn approve(
     args: &SentinelFailoverTest,
     name: &str,
     master: &Address,
-    method: &Method,
+    method: &FailoverMethod,
 ) -> Result<Option<Approval>, Error> {
     let step = format!(
         "This replaces the master of {name}, {master}, with a replica. Writes are briefly unavailable."
@@ -109,7 +109,7 @@ fn approve(
 }
 
 /// Prints the results. Lost writes are an error.
-fn report(name: &str, old: &Address, failover: &Done, writers: [Writer<'_>; 2]) -> Result<(), Error> {
+fn report(name: &str, old: &Address, failover: &CompletedFailover, writers: [Writer<'_>; 2]) -> Result<(), Error> {
     print_line!(
         "{name}: {} replaced {old} after {} ms. After {} ms, all other servers were its replicas.\n",
         failover.master,

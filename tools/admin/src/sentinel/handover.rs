@@ -27,18 +27,18 @@ use survey::{Error, Interrupt, Logins, SentinelGroup, aftermath};
 const TIMEOUT_MS: u64 = 180_000;
 /// Longer than the default `failover-timeout`, after which a Sentinel gives up.
 const FORCED_TIMEOUT_MS: u64 = 200_000;
-const QUESTION_TIMEOUT: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause ends after this time, unless it is renewed.
 const PAUSE_MS: u64 = 10_000;
 /// The time for the replicas to get the writes from before the pause.
 const CATCH_UP_MS: u64 = 2000;
 /// The maximum number of coordinated failover attempts. Retries are needed because a Sentinel can lose its election.
-const ORDERS_MAX: usize = 3;
+const ATTEMPTS_MAX: usize = 3;
 /// An attempt that ends sooner than this has not waited for a replica, so retrying barely affects clients.
 const ELECTION_MS: u64 = 3000;
 
 /// How the master is replaced.
-pub(super) enum Method {
+pub(super) enum FailoverMethod {
     /// The given Sentinel coordinates the failover.
     Coordinated { sentinel: Address, aborts_soon: bool },
     /// This process pauses the writes. The text says why no Sentinel can.
@@ -47,28 +47,28 @@ pub(super) enum Method {
     Forced,
 }
 
-impl Method {
+impl FailoverMethod {
     /// Returns the safest method available to a group with one master.
-    pub(super) fn of(group: &SentinelGroup) -> Method {
+    pub(super) fn of(group: &SentinelGroup) -> FailoverMethod {
         let able = group.answers().filter(|(_, answer)| answer.abilities.can_coordinate);
         let Some((sentinel, answer)) = able.min_by_key(|(_, answer)| !answer.abilities.aborts_soon) else {
-            return Method::Paused("no Sentinel runs Balas, or Valkey 9 or later".to_owned());
+            return FailoverMethod::Paused("no Sentinel runs Balas, or Valkey 9 or later".to_owned());
         };
         let obstacle = Refusals::of(group).of_handover.into_iter().next();
         obstacle.map_or_else(
-            || Method::Coordinated { sentinel: sentinel.clone(), aborts_soon: answer.abilities.aborts_soon },
-            Method::Paused,
+            || FailoverMethod::Coordinated { sentinel: sentinel.clone(), aborts_soon: answer.abilities.aborts_soon },
+            FailoverMethod::Paused,
         )
     }
 
     /// Returns the warning to show in the plan, if this method has risks.
     pub(super) fn warning(&self) -> Option<String> {
-        if let Method::Coordinated { aborts_soon: false, .. } = self {
+        if let FailoverMethod::Coordinated { aborts_soon: false, .. } = self {
             let text = "Warning: no Sentinel runs Balas. If the replica stalls, writes wait until it recovers, which can \
                 take as long as failover-timeout or longer.";
             return Some(text.to_owned());
         }
-        let Method::Paused(reason) = self else { return None };
+        let FailoverMethod::Paused(reason) = self else { return None };
         Some(format!(
             "Warning: the Sentinels cannot coordinate this failover ({reason}), so this command pauses writes \
              until the failover ends, and Ctrl-C does not stop it. If the command is killed or loses its \
@@ -83,11 +83,11 @@ pub(super) struct Handover<'a> {
     pub old: &'a Address,
     pub seed: &'a Address,
     pub logins: &'a Logins,
-    pub method: Method,
+    pub method: FailoverMethod,
 }
 
 /// A failover that is complete.
-pub(super) struct Done {
+pub(super) struct CompletedFailover {
     pub master: Address,
     /// The time until the Sentinel named the new master.
     pub announced_ms: u64,
@@ -102,19 +102,19 @@ enum Outcome {
 }
 
 impl Handover<'_> {
-    pub(super) fn run(&self, approval: &Approval, interrupt: &Interrupt) -> Result<Done, Error> {
+    pub(super) fn run(&self, approval: &Approval, interrupt: &Interrupt) -> Result<CompletedFailover, Error> {
         interrupt.check()?;
         let address =
-            if let Method::Coordinated { sentinel, .. } = &self.method { sentinel } else { self.seed };
+            if let FailoverMethod::Coordinated { sentinel, .. } = &self.method { sentinel } else { self.seed };
         let sentinel = &mut Client::open(address, &self.logins.sentinels)?;
         if master_address(sentinel, self.name)? != *self.old {
             return Err(Error::refused(self.old, "is no longer the master, so no failover was requested"));
         }
         let watch = Stopwatch::start();
         let master = match self.method {
-            Method::Coordinated { .. } => self.coordinate(sentinel, interrupt)?,
-            Method::Paused(_) => self.pause_and_force(sentinel, interrupt)?,
-            Method::Forced => {
+            FailoverMethod::Coordinated { .. } => self.coordinate(sentinel, interrupt)?,
+            FailoverMethod::Paused(_) => self.pause_and_force(sentinel, interrupt)?,
+            FailoverMethod::Forced => {
                 approval.require(&[Loss::deletion(self.old, Data::LastWrites(Keys::all()), None)])?;
                 sentinel.request(&["SENTINEL", "FAILOVER", self.name])?;
                 let outcome = wait_for("a new master", TIMEOUT_MS, interrupt, || self.outcome(sentinel))?;
@@ -133,11 +133,11 @@ impl Handover<'_> {
                 (named != master).then(|| format!("{} reports {named} instead of {master}", group.seed));
             Findings::of(&group).problems.into_iter().next().or(other).map_or(Ok(()), Err)
         })?;
-        Ok(Done { master, announced_ms, complete_ms: watch.elapsed_ms() })
+        Ok(CompletedFailover { master, announced_ms, complete_ms: watch.elapsed_ms() })
     }
 
     fn coordinate(&self, sentinel: &mut Client, interrupt: &Interrupt) -> Result<Address, Error> {
-        for _ in 0..ORDERS_MAX {
+        for _ in 0..ATTEMPTS_MAX {
             let watch = Stopwatch::start();
             sentinel.request(&["SENTINEL", "FAILOVER", self.name, "COORDINATED"])?;
             if let Outcome::Promoted(master) =
@@ -203,7 +203,7 @@ impl Handover<'_> {
         let mut has_told = false;
         // Use short timeouts, so that the pause cannot expire during a request.
         let mut login = self.logins.sentinels.clone();
-        login.socket.timeouts = Timeouts { connect: Some(QUESTION_TIMEOUT), io: Some(QUESTION_TIMEOUT) };
+        login.socket.timeouts = Timeouts { connect: Some(REQUEST_TIMEOUT), io: Some(REQUEST_TIMEOUT) };
         wait_until_solved("a new master", FORCED_TIMEOUT_MS, POLL_MS, &Interrupt::default(), || {
             if interrupt.count() > 0 && !std::mem::replace(&mut has_told, true) {
                 print_line!(

@@ -6,7 +6,7 @@ use super::check;
 use super::failover::select_master;
 use super::writer::master_address;
 use crate::args::SentinelRecover;
-use crate::chosen_data::{self, COPY_TIMEOUT_MS, Holder};
+use crate::chosen_data::{self, COPY_TIMEOUT_MS, ShardNodeInfo};
 use client::{Address, Auth, Client, ClientError, Info, NodeError};
 use common::print_line;
 use std::collections::BTreeSet;
@@ -73,23 +73,23 @@ fn servers(
     name: &str,
     chosen: &Address,
     logins: &Logins,
-) -> Result<(Address, Vec<Holder>), Error> {
+) -> Result<(Address, Vec<ShardNodeInfo>), Error> {
     let run_id = Client::open(chosen, &logins.servers)?.info()?.text("run_id").to_owned();
     let views = group.answers().filter_map(|(_, answer)| answer.view(name));
     let holder = |address: Address| {
         let info = Client::open(&address, &logins.servers).and_then(|mut client| client.info()).ok();
         (address, info)
     };
-    let is_chosen = |(address, info): &Holder| {
+    let is_chosen = |(address, info): &ShardNodeInfo| {
         is_same(address, chosen) || info.as_ref().is_some_and(|info| info.text("run_id") == run_id)
     };
-    let (names, others): (Vec<Holder>, _) =
+    let (names, others): (Vec<ShardNodeInfo>, _) =
         BTreeSet::from_iter(views.flat_map(View::servers)).into_iter().map(holder).partition(is_chosen);
     Ok((names.into_iter().next().map_or_else(|| chosen.clone(), |(address, _)| address), others))
 }
 
 /// Returns the master of the chosen server, if it is none of the `others`. It may belong to a different deployment.
-fn unknown_master(chosen: &Info, others: &[Holder], logins: &Logins) -> Option<Address> {
+fn unknown_master(chosen: &Info, others: &[ShardNodeInfo], logins: &Logins) -> Option<Address> {
     let master = chosen.master()?;
     let Ok(info) = Client::open(&master, &logins.servers).and_then(|mut client| client.info()) else {
         return (!others.iter().any(|(address, _)| *address == master)).then_some(master);
@@ -102,7 +102,7 @@ struct Recovery<'a> {
     name: &'a str,
     winner: &'a Address,
     sentinels: Vec<Address>,
-    others: &'a [Holder],
+    others: &'a [ShardNodeInfo],
     logins: &'a Logins,
 }
 
@@ -129,10 +129,10 @@ impl Recovery<'_> {
             let text = "no Sentinel accepts SENTINEL FAILOVER … TO, so nothing has changed. One must run this release of Balas";
             return Err(Error::Unhealthy(text.into()));
         }
-        match insist(self.winner, auth, &["FAILOVER", "RECOVER"]) {
+        match send_with_retries(self.winner, auth, &["FAILOVER", "RECOVER"]) {
             // Redis, Valkey and older releases lack the RECOVER option.
             Err(error) if matches!(error.cause.code(), "ERR" | "NOPERM") => {
-                insist(self.winner, auth, &["REPLICAOF", "NO", "ONE"])?
+                send_with_retries(self.winner, auth, &["REPLICAOF", "NO", "ONE"])?
             }
             result => result?,
         }
@@ -140,7 +140,7 @@ impl Recovery<'_> {
         // Unlike a Sentinel's REPLICAOF, ours also overrides a replica that is protecting its data. If it fails, the
         // Sentinels send their own.
         for (other, _) in self.others.iter().filter(|(_, info)| info.is_some()) {
-            if insist(other, auth, &["REPLICAOF", host, port]).is_ok() {
+            if send_with_retries(other, auth, &["REPLICAOF", host, port]).is_ok() {
                 save_role(other, auth);
             }
         }
@@ -171,11 +171,11 @@ impl Recovery<'_> {
 
 /// Saves the role of a server, as a Sentinel would. That fails if it has no configuration file.
 fn save_role(server: &Address, auth: &Auth) {
-    let _ = insist(server, auth, &["CONFIG", "REWRITE"]);
+    let _ = send_with_retries(server, auth, &["CONFIG", "REWRITE"]);
 }
 
 /// Retries a command until the server replies. Sentinels disconnect a server's clients whenever they change its role.
-fn insist(server: &Address, auth: &Auth, words: &[&str]) -> Result<(), NodeError> {
+fn send_with_retries(server: &Address, auth: &Auth, words: &[&str]) -> Result<(), NodeError> {
     let send = || Client::open(server, auth)?.request(words).map(drop);
     let is_unanswered =
         |error: &NodeError| matches!(error.cause, ClientError::Lost(_) | ClientError::NoReply(_));

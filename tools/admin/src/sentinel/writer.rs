@@ -17,16 +17,16 @@ const KEY_SECONDS: &str = "3600";
 
 /// When a client asks the Sentinels for the master.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Asks {
+pub(super) enum MasterLookup {
     /// Only after an error, like redis-py.
     AfterErrors,
     /// Continuously. This approximates clients that subscribe to `+switch-master`.
     Always,
 }
 
-impl fmt::Display for Asks {
+impl fmt::Display for MasterLookup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if *self == Asks::AfterErrors { "after errors" } else { "all the time" })
+        f.write_str(if *self == MasterLookup::AfterErrors { "after errors" } else { "all the time" })
     }
 }
 
@@ -39,19 +39,19 @@ pub(super) struct Target<'a> {
 
 pub(super) struct Writer<'a> {
     target: &'a Target<'a>,
-    pub asks: Asks,
+    pub asks: MasterLookup,
     /// The key of a set that holds the sequence number of each write.
     key: String,
     connection: Option<Client>,
     sentinel: Option<Client>,
     next: u64,
     last_confirmed: Stopwatch,
-    pub result: Writes,
+    pub result: WriteStats,
 }
 
 /// The result of the writes.
 #[derive(Default)]
-pub(super) struct Writes {
+pub(super) struct WriteStats {
     pub confirmed: HashSet<u64>,
     /// The attempts that ended with an error.
     pub refused: usize,
@@ -60,7 +60,7 @@ pub(super) struct Writes {
 }
 
 impl<'a> Writer<'a> {
-    pub(super) fn new(target: &'a Target<'a>, asks: Asks) -> Writer<'a> {
+    pub(super) fn new(target: &'a Target<'a>, asks: MasterLookup) -> Writer<'a> {
         Writer {
             target,
             asks,
@@ -69,7 +69,7 @@ impl<'a> Writer<'a> {
             sentinel: None,
             next: 0,
             last_confirmed: Stopwatch::start(),
-            result: Writes::default(),
+            result: WriteStats::default(),
         }
     }
 
@@ -92,7 +92,7 @@ impl<'a> Writer<'a> {
     }
 
     fn write(&mut self) -> Result<(), Error> {
-        if self.asks == Asks::Always {
+        if self.asks == MasterLookup::Always {
             let master = self.ask()?;
             self.connection.take_if(|client| *client.address() != master);
         }

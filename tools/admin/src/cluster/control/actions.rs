@@ -1,9 +1,9 @@
 //! The actions that a test can perform on nodes. Each function blocks until its change has taken effect.
 
-use super::baseline::{PATIENCE_MS, impatient};
+use super::baseline::{PATIENCE_MS, with_short_timeout};
 use super::ready;
 use super::status::{self, State, running};
-use crate::cluster::temporary::Temporary;
+use crate::cluster::temporary::TempDeployment;
 use client::{Address, Client, Info};
 use common::approval::Approval;
 use local::conf::MASTER_NAME;
@@ -21,14 +21,14 @@ use survey::Error;
 use survey::clock::{POLL_MS, wait_for, wait_until_solved};
 use survey::sentinel::{address_of, has_flag};
 
-pub(super) fn kill(node: &NodeFolder, deployment: &mut Temporary<'_>) -> Result<(), Error> {
+pub(super) fn kill(node: &NodeFolder, deployment: &mut TempDeployment<'_>) -> Result<(), Error> {
     let_replicas_catch_up(node, deployment);
     process::kill(node)?;
     deployment.local.kill(|other| other.port == node.port);
     Ok(())
 }
 
-pub(super) fn pause(node: &NodeFolder, deployment: &Temporary<'_>) -> Result<(), Error> {
+pub(super) fn pause(node: &NodeFolder, deployment: &TempDeployment<'_>) -> Result<(), Error> {
     let_replicas_catch_up(node, deployment);
     process::signal(node, Signal::SIGSTOP)?;
     wait_for("the node to pause", steady::PATIENCE_MS, deployment.interrupt, || {
@@ -37,8 +37,8 @@ pub(super) fn pause(node: &NodeFolder, deployment: &Temporary<'_>) -> Result<(),
 }
 
 /// Waits for a node's running replicas to catch up, so that a test does not randomly lose its last write.
-fn let_replicas_catch_up(node: &NodeFolder, deployment: &Temporary<'_>) {
-    let auth = impatient(&deployment.local.auth);
+fn let_replicas_catch_up(node: &NodeFolder, deployment: &TempDeployment<'_>) {
+    let auth = with_short_timeout(&deployment.local.auth);
     if State::of(node) == State::Running
         && let Ok(mut master) = Client::open(&node.address(), &auth)
         && let Ok(info) = master.info()
@@ -53,13 +53,13 @@ fn let_replicas_catch_up(node: &NodeFolder, deployment: &Temporary<'_>) {
     }
 }
 
-pub(super) fn resume(node: &NodeFolder, deployment: &Temporary<'_>) -> Result<(), Error> {
+pub(super) fn resume(node: &NodeFolder, deployment: &TempDeployment<'_>) -> Result<(), Error> {
     process::signal(node, Signal::SIGCONT)?;
     wait_ready_if_complete(deployment)
 }
 
 /// Shuts a running node down or kills a paused one, and starts it with its files.
-pub(super) fn restart(node: &NodeFolder, deployment: &mut Temporary<'_>) -> Result<(), Error> {
+pub(super) fn restart(node: &NodeFolder, deployment: &mut TempDeployment<'_>) -> Result<(), Error> {
     if State::of(node) == State::Running {
         process::stop_all(slice::from_ref(node), deployment.interrupt)?;
     }
@@ -69,7 +69,7 @@ pub(super) fn restart(node: &NodeFolder, deployment: &mut Temporary<'_>) -> Resu
 }
 
 /// Runs FLUSHALL on all masters, and waits for their replicas.
-pub(super) fn flush(deployment: &Temporary<'_>) -> Result<(), Error> {
+pub(super) fn flush(deployment: &TempDeployment<'_>) -> Result<(), Error> {
     let local = &deployment.local;
     let mut servers = local.folder.nodes.iter().filter(|node| node.role != Role::Sentinel);
     if let Some(node) = servers.find(|node| State::of(node) != State::Running) {
@@ -95,14 +95,14 @@ pub(super) fn flush(deployment: &Temporary<'_>) -> Result<(), Error> {
 }
 
 /// Waits for readiness only if all nodes are running, because otherwise the deployment may never become ready.
-fn wait_ready_if_complete(deployment: &Temporary<'_>) -> Result<(), Error> {
+fn wait_ready_if_complete(deployment: &TempDeployment<'_>) -> Result<(), Error> {
     let is_complete = running(&deployment.local).count() == deployment.local.folder.nodes.len();
     if is_complete { ready::wait(deployment, None) } else { Ok(()) }
 }
 
 /// Fails over without losing writes, and returns the new master's port. In a cluster, `port` identifies the master or
 /// the replica to promote.
-pub(super) fn failover(port: Option<u16>, deployment: &Temporary<'_>) -> Result<u16, Error> {
+pub(super) fn failover(port: Option<u16>, deployment: &TempDeployment<'_>) -> Result<u16, Error> {
     let promoted = match (deployment.shape, port) {
         (Shape::Cluster, Some(port)) => promote(port, deployment),
         (Shape::Cluster, None) => Err(Error::Usage("specify the port of a master or replica".into())),
@@ -115,7 +115,7 @@ pub(super) fn failover(port: Option<u16>, deployment: &Temporary<'_>) -> Result<
     ready::wait(deployment, None).map(|()| promoted)
 }
 
-fn promote(port: u16, deployment: &Temporary<'_>) -> Result<u16, Error> {
+fn promote(port: u16, deployment: &TempDeployment<'_>) -> Result<u16, Error> {
     let mut cluster = ready_cluster(deployment)?;
     let member = member_at(&cluster, port)?;
     let node = cluster.node(member);
@@ -126,7 +126,7 @@ fn promote(port: u16, deployment: &Temporary<'_>) -> Result<u16, Error> {
     handover::promote(&mut cluster, replica, steady::PATIENCE_MS, deployment.interrupt).map(|()| promoted)
 }
 
-fn order_failover(deployment: &Temporary<'_>) -> Result<u16, Error> {
+fn order_failover(deployment: &TempDeployment<'_>) -> Result<u16, Error> {
     let local = &deployment.local;
     let (sentinels, servers): (Vec<_>, Vec<_>) = running(local).partition(|node| node.role == Role::Sentinel);
     if servers.len() < 2 || 2 * sentinels.len() <= local.folder.with_role(Role::Sentinel).count() {
@@ -157,7 +157,7 @@ fn advance_failover(sentinel: &mut Client, old: u16) -> Result<u16, Error> {
 }
 
 /// Moves a slot with its keys to the master on `port`, or else to any other master. Returns the port of that master.
-pub(super) fn move_slot(slot: u16, port: Option<u16>, deployment: &Temporary<'_>) -> Result<u16, Error> {
+pub(super) fn move_slot(slot: u16, port: Option<u16>, deployment: &TempDeployment<'_>) -> Result<u16, Error> {
     let mut cluster = ready_cluster(deployment)?;
     let other = cluster.masters().into_iter().find(|&master| !cluster.node(master).owns(slot));
     let member = match port {
@@ -187,7 +187,7 @@ pub(super) fn move_slot(slot: u16, port: Option<u16>, deployment: &Temporary<'_>
     ready::wait(deployment, None).map(|()| port)
 }
 
-fn ready_cluster(deployment: &Temporary<'_>) -> Result<Cluster, Error> {
+fn ready_cluster(deployment: &TempDeployment<'_>) -> Result<Cluster, Error> {
     if deployment.shape != Shape::Cluster {
         return Err(Error::Usage("only a cluster has slots".into()));
     }
@@ -196,7 +196,7 @@ fn ready_cluster(deployment: &Temporary<'_>) -> Result<Cluster, Error> {
     cluster.is_disposable = true;
     if deployment.local.folder.nodes.iter().any(|node| State::of(node) == State::Paused) {
         // Use a short timeout, because every reload of the cluster waits for the paused node.
-        cluster.auth = impatient(&cluster.auth);
+        cluster.auth = with_short_timeout(&cluster.auth);
     }
     Ok(cluster)
 }

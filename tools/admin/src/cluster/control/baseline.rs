@@ -1,7 +1,7 @@
 //! Resets running nodes to their initial state, provided that a test has changed only what can be flushed.
 //!
 //! Other changes are only detected, and the caller replaces the nodes. A node counts as changed if its connection is
-//! closed, if its [fingerprint](Link::fingerprint) differs, or if it has run a command of the category `@admin` that
+//! closed, if its [fingerprint](NodeBaseline::fingerprint) differs, or if it has run a command of the category `@admin` that
 //! is not known to be harmless. So the effect of a new command cannot reach the next test.
 
 use super::status::State;
@@ -51,10 +51,10 @@ const MARK: &str = "cmdstat_module|help";
 
 const CONNECTION_NAME: &str = "balas-control";
 
-pub(super) struct Baseline(Vec<Link>);
+pub(super) struct Baseline(Vec<NodeBaseline>);
 
 /// A connection to a node, and the node's initial state.
-struct Link {
+struct NodeBaseline {
     node: NodeFolder,
     auth: Auth,
     client: Client,
@@ -87,7 +87,7 @@ impl TestClient {
 }
 
 /// Returns `auth` with a timeout of [`PATIENCE_MS`].
-pub(super) fn impatient(auth: &Auth) -> Auth {
+pub(super) fn with_short_timeout(auth: &Auth) -> Auth {
     let mut auth = auth.clone();
     auth.socket.timeouts.io = Some(Duration::from_millis(PATIENCE_MS));
     auth
@@ -95,8 +95,8 @@ pub(super) fn impatient(auth: &Auth) -> Auth {
 
 impl Baseline {
     pub(super) fn take(local: &LocalDeployment<'_>) -> Result<Baseline, Error> {
-        let auth = impatient(&local.auth);
-        in_parallel(&local.folder.nodes, |node| Link::open(node, &auth)).map(Baseline)
+        let auth = with_short_timeout(&local.auth);
+        in_parallel(&local.folder.nodes, |node| NodeBaseline::open(node, &auth)).map(Baseline)
     }
 
     /// Empties all nodes. Fails if that is not enough to restore their initial state.
@@ -122,10 +122,10 @@ impl Baseline {
     }
 }
 
-impl Link {
-    fn open(node: &NodeFolder, auth: &Auth) -> Result<Link, Error> {
+impl NodeBaseline {
+    fn open(node: &NodeFolder, auth: &Auth) -> Result<NodeBaseline, Error> {
         let (node, client) = (node.clone(), Client::open(&node.address(), auth)?);
-        let mut link = Link {
+        let mut link = NodeBaseline {
             node,
             auth: auth.clone(),
             client,

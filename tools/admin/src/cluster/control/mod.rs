@@ -7,7 +7,7 @@ mod clock;
 mod ready;
 mod status;
 
-use super::temporary::Temporary;
+use super::temporary::TempDeployment;
 use crate::args::control::Control;
 use baseline::Baseline;
 use clock::Clock;
@@ -119,7 +119,7 @@ struct InitialState {
 
 struct Session<'a> {
     initial: InitialState,
-    deployment: Temporary<'a>,
+    deployment: TempDeployment<'a>,
     /// `None` if the configuration forbids a command that the baseline needs. Every reset then replaces the nodes.
     baseline: Option<Baseline>,
     /// Whether a node has been paused since the last reset. Such a node can look unchanged even though a failover is
@@ -136,7 +136,7 @@ impl<'a> Session<'a> {
         initial: InitialState,
         interrupt: &'a Interrupt,
     ) -> Result<Self, Error> {
-        let deployment = Temporary::start(blueprint, interrupt)?;
+        let deployment = TempDeployment::start(blueprint, interrupt)?;
         let log_starts = vec![0; deployment.local.folder.nodes.len()];
         let mut session = Session {
             initial,

@@ -2,7 +2,7 @@
 //! nodes do not count.
 
 use super::status::running;
-use crate::cluster::temporary::Temporary;
+use crate::cluster::temporary::TempDeployment;
 use client::{Address, Client, Info};
 use local::conf::MASTER_NAME;
 use local::folder::Role;
@@ -14,7 +14,7 @@ use survey::Error;
 use survey::clock::{POLL_MS, wait_until_solved};
 use survey::sentinel::{address_of, is_down};
 
-pub(super) fn wait(deployment: &Temporary<'_>, timeout_ms: Option<u64>) -> Result<(), Error> {
+pub(super) fn wait(deployment: &TempDeployment<'_>, timeout_ms: Option<u64>) -> Result<(), Error> {
     let timeout_ms = timeout_ms.unwrap_or(steady::PATIENCE_MS);
     wait_until_solved("the nodes to be ready", timeout_ms, POLL_MS, deployment.interrupt, || {
         let checked = match deployment.shape {

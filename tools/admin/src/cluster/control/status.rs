@@ -1,7 +1,7 @@
 //! The state and role of each node. Unlike a survey, this module checks the processes, so it never waits for a paused
 //! node.
 
-use super::baseline::impatient;
+use super::baseline::with_short_timeout;
 use client::Client;
 use client::topology::SlotRange;
 use local::folder::{NodeFolder, Role};
@@ -69,7 +69,7 @@ pub(super) fn roles(local: &LocalDeployment<'_>) -> Result<Vec<Server>, Error> {
 /// Returns the port for a new client: the first running master's, or failing that, any running server's.
 pub(super) fn entry(local: &LocalDeployment<'_>) -> u16 {
     let servers: Vec<_> = running(local).filter(|node| node.role != Role::Sentinel).collect();
-    let auth = impatient(&local.auth);
+    let auth = with_short_timeout(&local.auth);
     let is_master = |node: &NodeFolder| {
         Client::open(&node.address(), &auth)
             .is_ok_and(|mut client| client.info().is_ok_and(|info| info.is_master()))
