@@ -2,7 +2,7 @@
 
 use crate::gzip;
 use crate::lease::{Lease, Stage};
-use crate::manifest::{self, Listed, Manifest, SCANNED};
+use crate::manifest::{self, ManifestFile, Manifest, SCANNED};
 use crate::storage::{Location, OpenFile, Section, if_found};
 use client::{Address, printable};
 use common::progress::counted;
@@ -31,7 +31,7 @@ pub struct Archive {
 pub struct RdbFile {
     pub path: PathBuf,
     pub bytes: u64,
-    pub listed: Option<Listed>,
+    pub listed: Option<ManifestFile>,
     /// The directory of its manifest.
     backup: Option<Location>,
     /// Whether a manifest reliably states which slots the file covers.
@@ -167,7 +167,7 @@ impl RdbFile {
         })
     }
 
-    fn listed_in(self, backup: &Location, manifest: &Manifest, listed: &Listed) -> Result<RdbFile, Error> {
+    fn listed_in(self, backup: &Location, manifest: &Manifest, listed: &ManifestFile) -> Result<RdbFile, Error> {
         if listed.bytes != self.bytes {
             return Err(
                 self.fault(format!("it has {} bytes, but the manifest says {}", self.bytes, listed.bytes))
@@ -261,7 +261,7 @@ impl RdbFile {
         let starts = [0].into_iter().chain(large.iter().map(|value| value.range.end));
         let ends = large.iter().map(|value| value.range.start).chain([self.bytes]);
         let sections = starts.zip(ends).map(|(start, end)| self.section(start..end));
-        self.scan(&mut Joined(sections.collect()), ScanMode::Without(large), visit)
+        self.scan(&mut ChainedSections(sections.collect()), ScanMode::Without(large), visit)
     }
 
     pub(crate) fn scan(
@@ -275,9 +275,9 @@ impl RdbFile {
     }
 }
 
-struct Joined<'f>(VecDeque<Section<'f>>);
+struct ChainedSections<'f>(VecDeque<Section<'f>>);
 
-impl Read for Joined<'_> {
+impl Read for ChainedSections<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while let Some(section) = self.0.front_mut() {
             match section.read(buffer)? {

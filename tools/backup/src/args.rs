@@ -104,7 +104,7 @@ pub struct Backup {
     #[arg(long, value_name = "MS", default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     pub max_pause: u64,
     #[command(flatten)]
-    pub access: Access,
+    pub access: AccessOptions,
 }
 
 impl Backup {
@@ -254,7 +254,7 @@ pub struct Restore {
     #[command(flatten)]
     pub place: PlaceOptions,
     #[command(flatten)]
-    pub access: Access,
+    pub access: AccessOptions,
 }
 
 pub(crate) fn slot_range(text: &str) -> Result<SlotRange, &'static str> {
@@ -277,7 +277,7 @@ pub struct Storage {
 
 /// How both commands reach the nodes and the files.
 #[derive(Args)]
-pub struct Access {
+pub struct AccessOptions {
     /// Set when the arguments are parsed.
     #[arg(skip)]
     pub node: Address,

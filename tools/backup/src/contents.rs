@@ -24,7 +24,7 @@ use survey::table::plural;
 pub(crate) type Position = (usize, u64);
 
 #[derive(Clone, Copy, Default)]
-pub(crate) struct SlotUse {
+pub(crate) struct SlotUsage {
     pub keys: u64,
     pub expiring_keys: u64,
     pub memory: Footprint,
@@ -47,7 +47,7 @@ pub(crate) struct Contents {
     pub other_keys: u64,
     /// The slots with any key, selected or not.
     pub used_slots: SlotSet,
-    pub slots: Vec<SlotUse>,
+    pub slots: Vec<SlotUsage>,
     pub last_db: u64,
     /// Each value encoding found, with the first key that uses it.
     pub forms: Vec<(RawEncoding, Vec<u8>)>,
@@ -73,7 +73,7 @@ pub(crate) struct Contents {
 
 impl Contents {
     pub(crate) fn verify(archive: &Archive, selection: &Selection) -> Result<Contents, Error> {
-        let mut contents = Contents { slots: vec![SlotUse::default(); SLOT_COUNT], ..Contents::default() };
+        let mut contents = Contents { slots: vec![SlotUsage::default(); SLOT_COUNT], ..Contents::default() };
         let bar = progress::of_bytes("verifying", archive.bytes());
         for (number, file) in archive.files.iter().enumerate() {
             contents.add_file(number, file, selection, &bar)?;
@@ -95,7 +95,7 @@ impl Contents {
         selection: &Selection,
         bar: &ProgressBar,
     ) -> Result<(), Error> {
-        let mut input = Hashing { inner: file.whole(), hash: Context::new(&SHA256), bar };
+        let mut input = HashingReader { inner: file.whole(), hash: Context::new(&SHA256), bar };
         let mut keys = 0;
         self.large.push(Vec::new());
         let end = file.read(&mut input, |record| {
@@ -220,13 +220,13 @@ pub fn check_value(file: &RdbFile, Key { raw, .. }: &Key<'_>) -> Result<Option<F
     })
 }
 
-struct Hashing<'h> {
+struct HashingReader<'h> {
     inner: Section<'h>,
     hash: Context,
     bar: &'h ProgressBar,
 }
 
-impl Read for Hashing<'_> {
+impl Read for HashingReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let len = self.inner.read(buffer)?;
         self.hash.update(&buffer[..len]);

@@ -1,6 +1,6 @@
 //! Discovers the shards of a deployment from the address of a server, Sentinel or cluster node.
 
-use crate::args::Access;
+use crate::args::AccessOptions;
 use client::topology::{SlotRange, View};
 use client::{Address, Auth, Client, ClientError, Info, printable};
 use operations::cluster::view_of;
@@ -68,7 +68,7 @@ impl Layout {
 }
 
 impl Deployment {
-    pub(crate) fn find(access: &Access) -> Result<Deployment, Error> {
+    pub(crate) fn find(access: &AccessOptions) -> Result<Deployment, Error> {
         Deployment::at(&access.node, access.login.load()?, access.master.clone())
     }
 
@@ -220,7 +220,7 @@ fn discover(address: &Address, auth: &Auth) -> Result<Client, Error> {
 }
 
 /// Returns `auth` with one-second timeouts, for nodes that the backup does not depend on.
-pub(crate) fn impatient(auth: &Auth) -> Auth {
+pub(crate) fn with_short_timeout(auth: &Auth) -> Auth {
     let mut auth = auth.clone();
     let timeouts = &mut auth.socket.timeouts;
     (timeouts.connect, timeouts.io) = (Some(Duration::from_secs(1)), Some(Duration::from_secs(1)));

@@ -37,7 +37,7 @@ pub mod diff;
 
 pub use restore::usable_bytes;
 
-use crate::args::{Access, Backup};
+use crate::args::{AccessOptions, Backup};
 use archive::Archive;
 use common::print_line;
 use common::progress::counted;
@@ -83,7 +83,7 @@ pub fn run(args: &Backup) -> Result<(), Error> {
     if args.retention.is_given() { prune::run(&read()?, args.retention, args.consent) } else { Ok(()) }
 }
 
-impl Access {
+impl AccessOptions {
     fn location(&self, path: &Path) -> Result<Location, Error> {
         Location::parse(path, self.storage, self.wait)
     }

@@ -16,7 +16,7 @@ pub(crate) const NAME: &str = "manifest.json";
 pub(crate) const FORMAT: u64 = 1;
 /// The size limit for a manifest. It is enough even for one file per slot.
 pub(crate) const BYTES_MAX: u64 = 16 << 20;
-/// Describes a backup with [`Listed::scanned`].
+/// Describes a backup with [`ManifestFile::scanned`].
 pub(crate) const SCANNED: &str = "was read with SCAN and DUMP, so it is not point-in-time";
 
 #[derive(Serialize, Deserialize, Debug, Default)]
@@ -44,11 +44,11 @@ pub struct Manifest {
     pub lacks_indexes: bool,
     /// The number of slots in all files.
     pub slot_count: usize,
-    pub files: Vec<Listed>,
+    pub files: Vec<ManifestFile>,
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
-pub struct Listed {
+pub struct ManifestFile {
     pub name: String,
     pub bytes: u64,
     pub sha256: String,
@@ -72,7 +72,7 @@ pub struct Listed {
     pub replication_offset: u64,
 }
 
-impl Listed {
+impl ManifestFile {
     pub fn ranges(&self) -> impl Iterator<Item = SlotRange> {
         self.slots.iter().map(|&[first, last]| SlotRange { first, last })
     }
@@ -87,7 +87,7 @@ pub(crate) fn machine_of(client::Address { host, .. }: &client::Address) -> Opti
 
 impl Manifest {
     pub fn slots(&self) -> SlotSet {
-        SlotSet::of(self.files.iter().flat_map(Listed::ranges))
+        SlotSet::of(self.files.iter().flat_map(ManifestFile::ranges))
     }
 
     pub fn is_during_restore(&self) -> bool {
@@ -116,9 +116,9 @@ impl Manifest {
 
     /// If `file` duplicates another file's shard, returns that other file. The duplicate is the one with fewer keys in
     /// its own slots. Older releases could write such backups through a load balancer.
-    pub fn original_of(&self, file: &Listed) -> Option<&Listed> {
+    pub fn original_of(&self, file: &ManifestFile) -> Option<&ManifestFile> {
         let is_of_same_shard =
-            |other: &Listed| !file.replication_id.is_empty() && other.replication_id == file.replication_id;
+            |other: &ManifestFile| !file.replication_id.is_empty() && other.replication_id == file.replication_id;
         self.files
             .iter()
             .find(|other| other.name != file.name && is_of_same_shard(other) && other.keys >= file.keys)
@@ -185,7 +185,7 @@ impl Manifest {
         if self.files.iter().any(|file| file.name.contains(['/', '\0'])) {
             return Some("it refers to a file in another directory");
         }
-        let mut ranges: Vec<SlotRange> = self.files.iter().flat_map(Listed::ranges).collect();
+        let mut ranges: Vec<SlotRange> = self.files.iter().flat_map(ManifestFile::ranges).collect();
         ranges.sort();
         if ranges.iter().any(|range| range.first > range.last || usize::from(range.last) >= SLOT_COUNT)
             || ranges.windows(2).any(|pair| pair[0].last >= pair[1].first)

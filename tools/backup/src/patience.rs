@@ -40,7 +40,7 @@ pub(crate) fn sleep(ms: u64) {
 }
 
 #[derive(Clone)]
-pub(crate) struct Patience {
+pub(crate) struct RetryDeadline {
     limit_ms: u64,
     /// The time since the first of the current run of errors.
     waited: Option<Stopwatch>,
@@ -50,11 +50,11 @@ pub(crate) struct Patience {
     pub bar: ProgressBar,
 }
 
-impl Patience {
-    pub(crate) fn new(limit_s: u32) -> Patience {
+impl RetryDeadline {
+    pub(crate) fn new(limit_s: u32) -> RetryDeadline {
         let limit_ms = u64::from(limit_s) * 1000;
         let bar = ProgressBar::hidden();
-        Patience { limit_ms, waited: None, shown: String::new(), bar }
+        RetryDeadline { limit_ms, waited: None, shown: String::new(), bar }
     }
 
     /// Resets the deadline after progress has been made.

@@ -8,7 +8,7 @@
 
 use crate::args::Retention;
 use crate::lease;
-use crate::manifest::{Listed, Manifest};
+use crate::manifest::{ManifestFile, Manifest};
 use crate::storage::Location;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -80,7 +80,7 @@ impl Entry {
     /// Whether the data has collapsed since `old`. Each old shard is compared with all shards that now have any of its
     /// slots, so that a migration is not mistaken for a collapse.
     fn has_collapsed_since(&self, old: &Entry) -> bool {
-        let has_lost = |shard: &Listed| {
+        let has_lost = |shard: &ManifestFile| {
             let overlaps =
                 |new: &[u16; 2]| shard.slots.iter().any(|old| old[0] <= new[1] && new[0] <= old[1]);
             let heirs = self.manifest.files.iter().filter(|file| file.slots.iter().any(overlaps));
@@ -96,7 +96,7 @@ impl Entry {
 /// The key count, if known, and the size in bytes.
 type Size = (Option<u128>, u128);
 
-fn size<'f>(files: impl IntoIterator<Item = &'f Listed>) -> Size {
+fn size<'f>(files: impl IntoIterator<Item = &'f ManifestFile>) -> Size {
     files.into_iter().fold((Some(0), 0), |(keys, bytes), file| {
         (keys.zip(file.keys).map(|(sum, keys)| sum + u128::from(keys)), bytes + u128::from(file.bytes))
     })
@@ -110,7 +110,7 @@ fn is_halved((old_keys, old_bytes): Size, (keys, bytes): Size) -> bool {
 /// Whether two backups have a replication ID in common or, if they are `of_one_machine`, an address.
 fn are_related(a: &Manifest, b: &Manifest, of_one_machine: bool) -> bool {
     let is_same =
-        |a: &Listed, b: &Listed| a.replication_id == b.replication_id || of_one_machine && a.node == b.node;
+        |a: &ManifestFile, b: &ManifestFile| a.replication_id == b.replication_id || of_one_machine && a.node == b.node;
     of_one_machine && a.source == b.source && a.master == b.master
         || a.files.iter().any(|a| b.files.iter().any(|b| is_same(a, b)))
 }
@@ -198,7 +198,7 @@ impl Series {
     }
 
     /// Whether pruning deletes a backup.
-    pub(crate) fn has_outlived(&self, old: &Entry, retention: Retention, now_ms: i64) -> bool {
+    pub(crate) fn should_prune(&self, old: &Entry, retention: Retention, now_ms: i64) -> bool {
         let age_ms = now_ms.saturating_sub(old.time()).max(0) as u128;
         let newer = self.0.iter().rev().take_while(|new| new.time() > old.time());
         let mut heirs = newer.filter(|new| new.counts(now_ms) && new.covers(old));
@@ -239,9 +239,9 @@ mod tests {
         for (keys, at) in shards.trim_end_matches('!').split('+').zip(0..).filter(|(keys, _)| *keys != "_") {
             let (slots, id) = (vec![[at * width, (at + 1) * width - 1]], time.to_string());
             let bytes = keys.strip_suffix("MB").map_or(0, |size| size.parse::<u64>().unwrap() << 20);
-            let file = Listed { keys: keys.parse().ok(), slots, bytes, ..Listed::default() };
+            let file = ManifestFile { keys: keys.parse().ok(), slots, bytes, ..ManifestFile::default() };
             let replication_id = id.clone() + &"+".repeat(at.into());
-            entry.manifest.files.push(Listed { node: id, replication_id, ..file });
+            entry.manifest.files.push(ManifestFile { node: id, replication_id, ..file });
             entry.manifest.slot_count += usize::from(width);
             entry.files.insert(String::new(), bytes);
         }
@@ -284,7 +284,7 @@ mod tests {
                     series.0.push(entry(time, shards));
                     series = group(series.0, time as i64).remove(0);
                     let old =
-                        names(series.0.iter().filter(|old| series.has_outlived(old, retention, time as i64)));
+                        names(series.0.iter().filter(|old| series.should_prune(old, retention, time as i64)));
                     series.0.retain(|entry| !old.contains(&entry.name));
                 }
                 assert_eq!([names(&series.0), names(series.candidates())], [kept, latest], "{case}");
@@ -306,7 +306,7 @@ mod tests {
         entries[1].manifest.source = "master".into();
         entries[1].manifest.files[0].replication_id = "0".into();
         let (series, one) = (&group(entries, 9)[0], Retention { keep: Some(1), keep_for: None });
-        assert!(!series.has_outlived(&series.0[1], one, 9));
+        assert!(!series.should_prune(&series.0[1], one, 9));
         assert_eq!(names(series.candidates()), "12");
     }
 

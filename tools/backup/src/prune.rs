@@ -15,7 +15,7 @@ pub(crate) fn run(all: &[Series], retention: Retention, consent: Consent) -> Res
     let (entries, now_ms, mut old) = (|| all.iter().flat_map(|series| &series.0), unix_ms(), Vec::new());
     for series in all {
         for entry @ Entry { name, manifest, .. } in &series.0 {
-            if series.has_outlived(entry, retention, now_ms) {
+            if series.should_prune(entry, retention, now_ms) {
                 let name = printable(name);
                 let source = printable(&manifest.source);
                 print_line!("Deletes {name}, a backup of {source} from {}.", manifest.created());

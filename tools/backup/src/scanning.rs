@@ -161,9 +161,9 @@ impl Node {
 
 /// A flag that cancels a job's other threads when one fails.
 #[derive(Default)]
-pub(crate) struct Abort(AtomicBool);
+pub(crate) struct AbortFlag(AtomicBool);
 
-impl Abort {
+impl AbortFlag {
     pub(crate) fn check(&self) -> Result<(), Error> {
         if self.0.load(Ordering::Relaxed) { Err(Error::Interrupted) } else { Ok(()) }
     }
@@ -176,7 +176,7 @@ impl Abort {
 /// Calls `work` for each item on a small thread pool. Returns each thread's state.
 pub(crate) fn in_few_threads<T: Send, S: Default + Send>(
     items: Vec<T>,
-    abort: &Abort,
+    abort: &AbortFlag,
     work: impl Fn(&mut S, T) -> Result<(), Error> + Sync,
 ) -> Result<Vec<S>, Error> {
     let threads = items.len().min(THREADS_MAX);

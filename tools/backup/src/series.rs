@@ -23,7 +23,7 @@ pub(crate) fn name_at(unix_ms: i64) -> String {
 }
 
 /// A subdirectory that cannot be read.
-struct Unreadable {
+struct UnreadableBackup {
     name: String,
     /// Another attempt cannot help, as with a missing permission or an archived object.
     is_permanent: bool,
@@ -45,7 +45,7 @@ fn read_for_latest(directory: &Location, name: Option<&str>) -> Result<Vec<Serie
     hidden.map_or(Ok(all), |one| Err(one.error))
 }
 
-fn read_all(directory: &Location, name: Option<&str>) -> Result<(Vec<Series>, Vec<Unreadable>), Error> {
+fn read_all(directory: &Location, name: Option<&str>) -> Result<(Vec<Series>, Vec<UnreadableBackup>), Error> {
     let failed = |error| directory.error("list", error);
     let listing = directory.list().map_err(failed)?;
     // A bucket has no empty directories, apart from its root.
@@ -70,7 +70,7 @@ fn read_all(directory: &Location, name: Option<&str>) -> Result<(Vec<Series>, Ve
                 Err(error) => {
                     note_unusable(&location, &error.to_string());
                     let is_permanent = error.kind() == io::ErrorKind::PermissionDenied;
-                    unreadable.push(Unreadable {
+                    unreadable.push(UnreadableBackup {
                         name: name.clone(),
                         is_permanent,
                         error: location.error("read", error),

@@ -80,7 +80,7 @@ fn explain(mut error: clap::Error, args: &[OsString], server_has: fn(&str) -> bo
         }
     }
     // For `diff`, 1 means that the data differs.
-    if begins_with("diff") { ExitCode::from(backup::diff::TROUBLE) } else { ExitCode::FAILURE }
+    if begins_with("diff") { ExitCode::from(backup::diff::ERROR_EXIT_CODE) } else { ExitCode::FAILURE }
 }
 
 fn unknown_command(

@@ -69,15 +69,15 @@ pub struct Args {
     #[command(flatten)]
     pub(super) storage: Storage,
     #[command(flatten)]
-    of_a: OfA,
+    of_a: SideAOptions,
     #[command(flatten)]
-    of_b: OfB,
+    of_b: SideBOptions,
     #[command(flatten)]
     pub(super) login: SentinelLogin,
 }
 
 /// The settings for one side. They replace its URI and the options for both sides.
-pub(super) struct Own {
+pub(super) struct SideSettings {
     pub access: Access,
     pub master: Option<String>,
     pub sentinel_password: Option<String>,
@@ -115,7 +115,7 @@ macro_rules! side_options {
         }
 
         impl $name {
-            fn over(&self, uri: Access) -> Own {
+            fn over(&self, uri: Access) -> SideSettings {
                 let text = |option: &Option<String>| option.clone().unwrap_or_default();
                 let cacert = text(&self.cacert);
                 let cert = text(&self.cert);
@@ -131,18 +131,18 @@ macro_rules! side_options {
                     tls,
                     ..uri
                 };
-                Own { access, master: self.master.clone(), sentinel_password: self.sentinel_password.clone() }
+                SideSettings { access, master: self.master.clone(), sentinel_password: self.sentinel_password.clone() }
             }
         }
     };
 }
 
-side_options!(OfA, "a-", "A");
-side_options!(OfB, "b-", "B");
+side_options!(SideAOptions, "a-", "A");
+side_options!(SideBOptions, "b-", "B");
 
 impl Args {
     /// Returns the settings of each side that is an address.
-    pub(super) fn servers(&self) -> [Option<Own>; 2] {
+    pub(super) fn servers(&self) -> [Option<SideSettings>; 2] {
         let [a, b] = [&self.first, &self.second].map(|path| common::connection::Place::address_in(path));
         [a.map(|uri| self.of_a.over(uri)), b.map(|uri| self.of_b.over(uri))]
     }

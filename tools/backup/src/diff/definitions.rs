@@ -13,7 +13,7 @@ use survey::Error;
 
 /// The libraries or the indexes of one node or file.
 #[derive(Clone, PartialEq, Default)]
-struct Named {
+struct DefinitionMap {
     /// The content of each name. `None` if it cannot be read.
     contents: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     /// Why the list may be incomplete.
@@ -23,8 +23,8 @@ struct Named {
 /// The function libraries and search indexes of one node or file.
 #[derive(Clone, PartialEq, Default)]
 pub(super) struct Definitions {
-    libraries: Named,
-    indexes: Named,
+    libraries: DefinitionMap,
+    indexes: DefinitionMap,
     /// The modules with data that belongs to no key.
     modules: BTreeSet<String>,
 }
@@ -52,9 +52,9 @@ impl Definitions {
 
     /// Returns empty definitions for a backup that omitted libraries or indexes.
     pub(super) fn lacking(libraries: bool, indexes: bool) -> Definitions {
-        let named = |lacks: bool| Named {
+        let named = |lacks: bool| DefinitionMap {
             gap: lacks.then(|| "the backup was made without them".into()),
-            ..Named::default()
+            ..DefinitionMap::default()
         };
         Definitions { libraries: named(libraries), indexes: named(indexes), ..Definitions::default() }
     }
@@ -83,7 +83,7 @@ impl Definitions {
 
 /// Compares the definitions of all nodes or files on the two sides.
 pub(super) fn compare(sides: [&[Definitions]; 2], report: &mut Report) {
-    let of = |part: fn(&Definitions) -> &Named| sides.map(|all| Vec::from_iter(all.iter().map(part)));
+    let of = |part: fn(&Definitions) -> &DefinitionMap| sides.map(|all| Vec::from_iter(all.iter().map(part)));
     report.libraries = Some(compare_named("function", "functions", of(|all| &all.libraries), report));
     let indexes = compare_named("index", "search indexes", of(|all| &all.indexes), report);
     report.indexes = Some(indexes);
@@ -102,7 +102,7 @@ pub(super) fn compare(sides: [&[Definitions]; 2], report: &mut Report) {
 ///
 /// Each master needs its own copy, so B differs if it only partly has what all of A has. If A only partly has it, B loses
 /// nothing: a backup has the same gaps, and a restore fills them.
-fn compare_named(kind: &'static str, plural: &str, sides: [Vec<&Named>; 2], report: &mut Report) -> u64 {
+fn compare_named(kind: &'static str, plural: &str, sides: [Vec<&DefinitionMap>; 2], report: &mut Report) -> u64 {
     let all = || sides.iter().flatten();
     let gaps = [0, 1].map(|side| sides[side].iter().find_map(|named| named.gap.as_ref()));
     if let Some((side, reason)) = NAMES.into_iter().zip(gaps).find_map(|(side, gap)| Some((side, gap?))) {

@@ -24,7 +24,7 @@ const HOT_KEYS_MAX: usize = 32;
 const LAG_MS_MAX: u64 = 2000;
 const PAUSE_MS_MAX: u64 = 1000;
 
-pub(super) struct Judge<'j> {
+pub(super) struct Rechecker<'j> {
     pub sides: &'j mut [Side; 2],
     pub report: &'j mut Report,
     /// The database to compare on each side, or `None` for all databases.
@@ -48,7 +48,7 @@ impl Queue {
     }
 }
 
-impl Judge<'_> {
+impl Rechecker<'_> {
     pub(super) fn queue(&self) -> Queue {
         let slots = self.sides.each_ref().map(Side::slots);
         Queue { slots, suspects: Vec::new(), name_bytes: 0, unequal: 0, watch: Stopwatch::start() }

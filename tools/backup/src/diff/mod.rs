@@ -22,11 +22,11 @@ pub use args::Args;
 use crate::deployment::Kind;
 use crate::patience::sleep;
 use crate::scanning::Node;
-use args::Own;
+use args::SideSettings;
 use common::parallel::in_parallel;
 use common::{output, print_error};
 use files::Files;
-use judge::Judge;
+use judge::Rechecker;
 use progress::Progress;
 use protocol::slot_set::SlotSet;
 use records::{DatabaseMap, Scope};
@@ -38,7 +38,7 @@ use std::process::ExitCode;
 use survey::Error;
 
 /// The exit code after an error, or if something was not compared.
-pub const TROUBLE: u8 = 2;
+pub const ERROR_EXIT_CODE: u8 = 2;
 /// The clock skew relative to this machine at which a note is printed.
 const SKEW_MS_NOTED: u64 = 1000;
 /// How long to wait for a new function or index to reach a replica.
@@ -53,12 +53,12 @@ pub fn run(args: &Args) -> ExitCode {
             match outcome {
                 Outcome::Equal => 0,
                 Outcome::Different => 1,
-                Outcome::Incomplete => TROUBLE,
+                Outcome::Incomplete => ERROR_EXIT_CODE,
             }
         }
         Err(error) => {
             print_error!("balas: {error}");
-            TROUBLE
+            ERROR_EXIT_CODE
         }
     })
 }
@@ -102,7 +102,7 @@ fn compare_sides(sides: &mut [Side; 2], databases: Option<[u64; 2]>, args: &Args
     report.sides = sides.each_ref().map(Side::description);
     sides.iter().zip(NAMES).for_each(|(side, name)| note_servers(side, name, &slots, &mut report));
 
-    let mut judge = Judge { sides, report: &mut report, databases, args, progress: &progress };
+    let mut judge = Rechecker { sides, report: &mut report, databases, args, progress: &progress };
     let mut queue = judge.queue();
     let identical =
         records::pair_keys([&inventories[0], &inventories[1]], &mut |key| judge.add(&mut queue, key))?;
@@ -122,8 +122,8 @@ fn compare_sides(sides: &mut [Side; 2], databases: Option<[u64; 2]>, args: &Args
 }
 
 /// Returns the database to compare on each side, or `None` for all. A database in just one URI applies to both sides.
-fn databases(own: &[Option<Own>; 2], map: Option<DatabaseMap>) -> Result<Option<[u64; 2]>, Error> {
-    let named = |own: &Option<Own>| {
+fn databases(own: &[Option<SideSettings>; 2], map: Option<DatabaseMap>) -> Result<Option<[u64; 2]>, Error> {
+    let named = |own: &Option<SideSettings>| {
         let db = own.as_ref().and_then(|own| own.access.database).map(u64::try_from).transpose();
         db.map_err(|_| Error::Usage(client::UriError::Database.to_string()))
     };
@@ -137,9 +137,9 @@ fn databases(own: &[Option<Own>; 2], map: Option<DatabaseMap>) -> Result<Option<
     }
 }
 
-fn open(own: [Option<Own>; 2], databases: Option<[u64; 2]>, args: &Args) -> Result<[Side; 2], Error> {
+fn open(own: [Option<SideSettings>; 2], databases: Option<[u64; 2]>, args: &Args) -> Result<[Side; 2], Error> {
     let has_tls = own.iter().flatten().any(|own| own.access.uses_tls());
-    let open = |own: Option<Own>, path| {
+    let open = |own: Option<SideSettings>, path| {
         Ok::<_, Error>(match own {
             Some(own) => Side::Servers(Box::new(Servers::find(own, has_tls, args)?)),
             None => Side::Files(Box::new(Files::open(path, args)?)),

@@ -1,6 +1,6 @@
 //! Shows how many keys both sides have read, and how many are rechecked.
 
-use crate::scanning::Abort;
+use crate::scanning::AbortFlag;
 use common::{print_error, progress};
 use indicatif::ProgressBar;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,7 +10,7 @@ use survey::clock::Stopwatch;
 pub(super) struct Progress {
     pub bar: ProgressBar,
     /// Set when either side has failed permanently.
-    pub abort: Abort,
+    pub abort: AbortFlag,
     /// For `--progress`.
     watch: Option<Stopwatch>,
     next_line_s: AtomicU64,
@@ -22,7 +22,7 @@ impl Progress {
         bar.set_length(0);
         Progress {
             bar,
-            abort: Abort::default(),
+            abort: AbortFlag::default(),
             watch: prints_lines.then(Stopwatch::start),
             next_line_s: AtomicU64::new(0),
         }

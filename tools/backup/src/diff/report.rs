@@ -21,7 +21,7 @@ pub(super) enum Outcome {
 }
 
 #[derive(Serialize)]
-struct Listed {
+struct ListedDifference {
     /// `key`, `function` or `index`.
     what: &'static str,
     kind: &'static str,
@@ -33,7 +33,7 @@ struct Listed {
 }
 
 #[derive(Serialize)]
-struct Gap {
+struct CoverageGap {
     text: String,
     /// The number of keys, if it is known.
     keys: Option<u64>,
@@ -54,8 +54,8 @@ pub(super) struct Report {
     near_ttls: u64,
     unreplicated_counters: u64,
     counts: BTreeMap<&'static str, u64>,
-    listed: Vec<Listed>,
-    gaps: Vec<Gap>,
+    listed: Vec<ListedDifference>,
+    gaps: Vec<CoverageGap>,
     notes: Vec<String>,
 }
 
@@ -102,7 +102,7 @@ impl Report {
     /// Records something that was not compared.
     pub(super) fn gap(&mut self, text: String) {
         if self.gaps.iter().all(|gap| gap.text != text) {
-            self.gaps.push(Gap { text, keys: None, first_key: None });
+            self.gaps.push(CoverageGap { text, keys: None, first_key: None });
         }
     }
 
@@ -119,7 +119,7 @@ impl Report {
             }
             Verdict::Unknown(text) => match self.gaps.iter_mut().find(|gap| gap.text == text) {
                 Some(gap) => *gap.keys.get_or_insert(0) += 1,
-                None => self.gaps.push(Gap { text, keys: Some(1), first_key: Some(printable(key)) }),
+                None => self.gaps.push(CoverageGap { text, keys: Some(1), first_key: Some(printable(key)) }),
             },
         }
     }
@@ -141,7 +141,7 @@ impl Report {
     ) {
         *self.counts.entry(kind).or_default() += 1;
         if self.listed.len() < self.limit {
-            self.listed.push(Listed {
+            self.listed.push(ListedDifference {
                 what,
                 kind,
                 db,
@@ -200,7 +200,7 @@ impl Report {
 
     fn print_text(&self) {
         NAMES.iter().zip(&self.sides).for_each(|(name, side)| print_line!("{name}: {side}"));
-        for Listed { what, db, name, text, .. } in &self.listed {
+        for ListedDifference { what, db, name, text, .. } in &self.listed {
             let db = db.filter(|db| *db != 0).map(|db| format!(" in database {db}")).unwrap_or_default();
             print_line!("  DIFFERS: {what} '{name}'{db}: {text}");
         }
@@ -208,7 +208,7 @@ impl Report {
             let counts = Vec::from_iter(self.counts.iter().map(|(kind, count)| format!("{kind} {count}")));
             print_line!("  {more} more not listed (--limit). Total: {}", counts.join(", "));
         }
-        for Gap { text, keys, first_key } in &self.gaps {
+        for CoverageGap { text, keys, first_key } in &self.gaps {
             match keys.zip(first_key.as_ref()) {
                 Some((1, key)) => print_line!("  NOT COMPARED: key '{key}': {text}"),
                 Some((keys, key)) => {

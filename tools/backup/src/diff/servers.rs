@@ -1,12 +1,12 @@
 //! A side that is a running server, a Sentinel group or a cluster.
 
-use super::args::{Args, Own};
+use super::args::{Args, SideSettings};
 use super::definitions::Definitions;
 use super::progress::Progress;
 use crate::deployment::{Deployment, Kind, Layout};
-use crate::patience::{Patience, sleep};
-use crate::save::owners::{self, Owners};
-use crate::scanning::{Abort, Node, check_layout, in_few_threads};
+use crate::patience::{RetryDeadline, sleep};
+use crate::save::owners::{self, SlotOwnership};
+use crate::scanning::{AbortFlag, Node, check_layout, in_few_threads};
 use client::{Client, printable};
 use common::parallel::in_parallel;
 use common::print_line;
@@ -33,13 +33,13 @@ pub(super) struct Servers {
     pub gaps: BTreeMap<u64, String>,
     /// The warnings about evictions on earlier connections.
     evictions: Vec<String>,
-    owners: Owners,
+    owners: SlotOwnership,
     pace: Arc<Pace>,
     wait_s: u32,
 }
 
 impl Servers {
-    pub(super) fn find(own: Own, other_has_tls: bool, args: &Args) -> Result<Servers, Error> {
+    pub(super) fn find(own: SideSettings, other_has_tls: bool, args: &Args) -> Result<Servers, Error> {
         let seed = own.access.address();
         let mut logins = args.login.load_for(own.access, other_has_tls)?;
         logins.sentinels.password =
@@ -75,7 +75,7 @@ impl Servers {
         if self.nodes.is_empty() {
             let layout = self.layout()?;
             if !self.only_node {
-                self.owners = Owners::check(&self.deployment, &layout, false)?;
+                self.owners = SlotOwnership::check(&self.deployment, &layout, false)?;
             }
             let auth = self.deployment.auth();
             self.nodes =
@@ -106,7 +106,7 @@ impl Servers {
         &mut self,
         mut step: impl FnMut(&mut Servers) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let mut patience = Patience::new(self.wait_s);
+        let mut patience = RetryDeadline::new(self.wait_s);
         loop {
             let error = match self.connect().and_then(|()| step(self)) {
                 Ok(result) => return Ok(result),
@@ -141,7 +141,7 @@ impl Servers {
 
     /// Reads all keys. Begins again if a scan may have missed some, because they have moved or a node was replaced.
     pub(super) fn read(&mut self, scope: &Scope, progress: &Progress) -> Result<Vec<Inventory>, Error> {
-        let mut patience = Patience::new(self.wait_s);
+        let mut patience = RetryDeadline::new(self.wait_s);
         let mut scans = 0;
         patience.bar = progress.bar.clone();
         loop {
@@ -171,7 +171,7 @@ impl Servers {
         progress: &Progress,
         has_read: &mut bool,
     ) -> Result<Vec<Inventory>, Error> {
-        let (gaps, read_keys, abort) = (Mutex::new(BTreeMap::new()), Mutex::new(0), Abort::default());
+        let (gaps, read_keys, abort) = (Mutex::new(BTreeMap::new()), Mutex::new(0), AbortFlag::default());
         let expected = self.nodes.iter().map(|node| node.info.keys()).sum();
         progress.bar.inc_length(expected);
         let advance = |keys| {

@@ -12,7 +12,7 @@ use std::sync::Mutex;
 use survey::Error;
 
 #[derive(Clone, Copy, Default)]
-pub(super) struct Tally {
+pub(super) struct KeyTotals {
     pub keys: u64,
     /// The keys' memory usage, if the target reports it.
     pub bytes: u64,
@@ -20,65 +20,65 @@ pub(super) struct Tally {
     pub documents: u64,
 }
 
-pub(super) struct Census {
+pub(super) struct AffectedKeys {
     /// Totals per slot. Unused if all keys are replaced, because INFO then provides the totals.
-    slots: Vec<Tally>,
+    slots: Vec<KeyTotals>,
     /// The number of keys in each database.
     pub databases: BTreeMap<u64, u64>,
 }
 
-impl Census {
-    pub(super) fn take(target: &mut Target, job: &Job, indexes: &Indexes) -> Result<Census, Error> {
-        let mut census = Census::new();
+impl AffectedKeys {
+    pub(super) fn take(target: &mut Target, job: &Job, indexes: &Indexes) -> Result<AffectedKeys, Error> {
+        let mut census = AffectedKeys::new();
         if job.replaces_all() {
             for (db, keys) in target.masters.iter().flat_map(|master| master.info.databases()) {
                 *census.databases.entry(db).or_default() += keys;
             }
         } else if job.mode == Mode::Replace {
-            census = target.retry(|target| Census::of_scope(target, job, indexes))?;
+            census = target.retry(|target| AffectedKeys::of_scope(target, job, indexes))?;
         } else if target.keys_in(job.selection.db) > 0 {
-            let question = question(&mut target.masters[0]);
-            compare::ask_for_keys(target, job, "planning", question, |key, reply| {
+            let size_command = size_command(&mut target.masters[0]);
+            compare::ask_for_keys(target, job, "planning", size_command, |key, reply| {
                 census.add(key.db, &key.name, &reply, indexes);
             })?;
         }
         Ok(census)
     }
 
-    fn new() -> Census {
-        Census { slots: vec![Tally::default(); SLOT_COUNT], databases: BTreeMap::new() }
+    fn new() -> AffectedKeys {
+        AffectedKeys { slots: vec![KeyTotals::default(); SLOT_COUNT], databases: BTreeMap::new() }
     }
 
-    fn of_scope(target: &mut Target, job: &Job, indexes: &Indexes) -> Result<Census, Error> {
-        let census = Mutex::new(Census::new());
+    fn of_scope(target: &mut Target, job: &Job, indexes: &Indexes) -> Result<AffectedKeys, Error> {
+        let census = Mutex::new(AffectedKeys::new());
         let slots = job.scope.with_doubtful();
         in_parallel(&mut target.masters, |master| {
             let keys = job.scope.keys_in(&slots.and(&master.slots));
-            let question = question(master);
-            master.call_for_keys(&keys, question, |db, key, reply| {
+            let size_command = size_command(master);
+            master.call_for_keys(&keys, size_command, |db, key, reply| {
                 census.lock().expect("no thread panics").add(db, key, &reply, indexes);
             })
         })?;
         Ok(census.into_inner().expect("no thread panics"))
     }
 
-    /// Counts a key, given the reply to the command from [`question`].
+    /// Counts a key, given the reply to the command from [`size_command`].
     fn add(&mut self, db: u64, key: &[u8], reply: &Value, indexes: &Indexes) {
         let Some(bytes @ 1..) = reply.integer() else { return };
         let documents = if db == 0 { indexes.present_for(key) } else { 0 };
         let tally = &mut self.slots[Slot::of(key).index()];
-        *tally = tally.plus(Tally { keys: 1, bytes: bytes as u64, documents });
+        *tally = tally.plus(KeyTotals { keys: 1, bytes: bytes as u64, documents });
         *self.databases.entry(db).or_default() += 1;
     }
 
-    pub(super) fn of(&self, slots: impl Iterator<Item = u16>) -> Tally {
-        slots.map(|slot| self.slots[usize::from(slot)]).fold(Tally::default(), Tally::plus)
+    pub(super) fn of(&self, slots: impl Iterator<Item = u16>) -> KeyTotals {
+        slots.map(|slot| self.slots[usize::from(slot)]).fold(KeyTotals::default(), KeyTotals::plus)
     }
 }
 
-impl Tally {
-    fn plus(self, other: Tally) -> Tally {
-        Tally {
+impl KeyTotals {
+    fn plus(self, other: KeyTotals) -> KeyTotals {
+        KeyTotals {
             keys: self.keys + other.keys,
             bytes: self.bytes.saturating_add(other.bytes),
             documents: self.documents + other.documents,
@@ -87,7 +87,7 @@ impl Tally {
 }
 
 /// Returns the command that measures a key. If MEMORY is renamed or forbidden, each key counts as one byte.
-fn question(master: &mut Master) -> &'static [&'static [u8]] {
+fn size_command(master: &mut Master) -> &'static [&'static [u8]] {
     match master.client.request(&[&b"MEMORY"[..], b"USAGE", CHECKPOINT_KEY]) {
         Err(error) if error.cause.is_unavailable() => &[b"EXISTS"],
         _ => &[b"MEMORY", b"USAGE"],

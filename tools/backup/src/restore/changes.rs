@@ -1,6 +1,6 @@
 //! What a restore changes in its target, and what its files and options allow it to destroy.
 
-use super::census::Census;
+use super::census::AffectedKeys;
 use super::indexes::Indexes;
 use super::libraries::Libraries;
 use super::target::Target;
@@ -10,7 +10,7 @@ use common::progress::counted;
 use survey::Error;
 
 pub(super) struct Changes {
-    pub census: Census,
+    pub census: AffectedKeys,
     pub libraries: Libraries,
     pub indexes: Indexes,
 }
@@ -19,7 +19,7 @@ impl Changes {
     pub(super) fn find(target: &mut Target, job: &Job) -> Result<Changes, Error> {
         let libraries = target.retry(|target| Libraries::compare(target, job))?;
         let indexes = target.retry(|target| Indexes::compare(target, job))?;
-        Ok(Changes { census: Census::take(target, job, &indexes)?, libraries, indexes })
+        Ok(Changes { census: AffectedKeys::take(target, job, &indexes)?, libraries, indexes })
     }
 
     /// Returns what the restore does to existing keys. Even a target that started empty can have client keys when a

@@ -6,7 +6,7 @@ use super::Job;
 use super::raised_limit::Limit;
 use super::target::{Master, Target};
 use crate::contents::Position;
-use crate::deployment::impatient;
+use crate::deployment::with_short_timeout;
 use client::{Client, Value};
 use common::parallel::in_parallel;
 use protocol::Slot;
@@ -96,7 +96,7 @@ impl Checkpoint {
             call(target, &[b"DEL", CHECKPOINT_KEY])?;
         }
         for node in &target.without_slots {
-            let _ = Client::open(node, &impatient(target.auth())).and_then(|mut client| client.request(&END));
+            let _ = Client::open(node, &with_short_timeout(target.auth())).and_then(|mut client| client.request(&END));
         }
         target.retry(|target| {
             let mut masters = target.masters.iter_mut().filter(|master| {

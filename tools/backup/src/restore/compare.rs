@@ -10,7 +10,7 @@ use records::Batch;
 use survey::Error;
 
 #[derive(Default)]
-struct Absent {
+struct AbsentKeys {
     expired: u64,
     missing: u64,
     first_missing: Option<Vec<u8>>,
@@ -23,7 +23,7 @@ pub(super) fn run(target: &mut Target, job: &Job, libraries: u64) -> Result<(), 
     let sent = job.contents.keys;
     let present = target.keys().saturating_sub(checkpoints);
     let was_empty = job.mode == Mode::Refuse && job.scope.db.is_none() || job.replaces_all();
-    let absent = if was_empty && sent == present { Absent::default() } else { look_for_keys(target, job)? };
+    let absent = if was_empty && sent == present { AbsentKeys::default() } else { look_for_keys(target, job)? };
     if let Some(key) = absent.first_missing {
         return Err(Error::Unhealthy(format!(
             "the target is missing {} of the {sent} keys, such as '{}'. They were evicted, or deleted by clients",
@@ -48,8 +48,8 @@ pub(super) fn run(target: &mut Target, job: &Job, libraries: u64) -> Result<(), 
     Ok(())
 }
 
-fn look_for_keys(target: &mut Target, job: &Job) -> Result<Absent, Error> {
-    let mut absent = Absent::default();
+fn look_for_keys(target: &mut Target, job: &Job) -> Result<AbsentKeys, Error> {
+    let mut absent = AbsentKeys::default();
     ask_for_keys(target, job, "comparing", &[b"EXISTS"], |key, reply| match reply {
         Value::Integer(0) if key.may_have_expired => absent.expired += 1,
         Value::Integer(0) => {
@@ -61,7 +61,7 @@ fn look_for_keys(target: &mut Target, job: &Job) -> Result<Absent, Error> {
     Ok(absent)
 }
 
-pub(super) struct AskedKey {
+pub(super) struct QueriedKey {
     pub db: u64,
     pub name: Vec<u8>,
     may_have_expired: bool,
@@ -73,7 +73,7 @@ pub(super) fn ask_for_keys(
     job: &Job,
     activity: &'static str,
     command: &[&[u8]],
-    mut take: impl FnMut(AskedKey, Value),
+    mut take: impl FnMut(QueriedKey, Value),
 ) -> Result<(), Error> {
     let bar = progress::of_keys(activity, job.contents.keys);
     let mut batch = Batch::default();
@@ -84,7 +84,7 @@ pub(super) fn ask_for_keys(
         let now_ms = target.now_ms() + CLOCK_MARGIN_MS;
         bar.inc(replies.len() as u64);
         for ((name, gone_ms), reply) in keys.drain(..).zip(replies) {
-            take(AskedKey { db: batch.db, name, may_have_expired: gone_ms <= now_ms }, reply);
+            take(QueriedKey { db: batch.db, name, may_have_expired: gone_ms <= now_ms }, reply);
         }
         Ok::<(), Error>(())
     };

@@ -17,10 +17,10 @@ const SENDING_MS_MAX: i64 = 600_000;
 /// Streams up to this size are buffered and sent whole, which is faster and preserves their consumers' idle times.
 pub(super) const BUFFERED_BYTES_MAX: u64 = 16 << 20;
 
-type Way = fn(&mut Master, &RdbFile, &RawKey<'_>) -> Result<(), ReadError>;
+type SendFn = fn(&mut Master, &RdbFile, &RawKey<'_>) -> Result<(), ReadError>;
 
 pub(super) fn send(target: &mut Target, file: &RdbFile, key: &Key<'_>) -> Result<(), Error> {
-    let send_by = |target: &mut Target, way: Way| {
+    let send_by = |target: &mut Target, way: SendFn| {
         target.retry(|target| {
             let owner = target.owner_of(key.slot)?;
             target.masters[owner].select(key.db)?;
@@ -135,7 +135,7 @@ fn send_whole(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(
         command[PAYLOAD_AT + 1..].iter().for_each(|word| tail.bulk(word));
     });
     master.write(&head)?;
-    let mut out = ToMaster { master, error: None };
+    let mut out = MasterWriter { master, error: None };
     raw.form
         .write_payload(&mut out, &mut bytes.chain(value), &raw.supplement)
         .map_err(|error| out.error.take().unwrap_or_else(|| unread(error)))?;
@@ -144,12 +144,12 @@ fn send_whole(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(
 }
 
 /// A writer that records connection errors separately, to distinguish them from file errors.
-struct ToMaster<'m> {
+struct MasterWriter<'m> {
     master: &'m mut Master,
     error: Option<Error>,
 }
 
-impl Write for ToMaster<'_> {
+impl Write for MasterWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.error = self.master.write(bytes).err();
         if self.error.is_some() { Err(io::ErrorKind::Other.into()) } else { Ok(bytes.len()) }

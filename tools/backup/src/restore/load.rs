@@ -1,7 +1,7 @@
 //! Sends the keys with RESTORE. The masters work on one batch while the next one is read from the file.
 
 use super::checkpoint::Checkpoint;
-use super::target::{Sent, Target};
+use super::target::{SentBatch, Target};
 use super::{Job, Mode, large};
 use crate::archive::RdbFile;
 use crate::contents::Position;
@@ -21,7 +21,7 @@ struct Loader<'l> {
     batch: Batch,
     /// The position of the last key in `batch`.
     last: Position,
-    running: Option<(Batch, Sent, Position)>,
+    running: Option<(Batch, SentBatch, Position)>,
     unreplicated_bytes: usize,
     payload: Vec<u8>,
 }

@@ -6,7 +6,7 @@ use super::compression::{Candidates, Measurements};
 use super::large::BUFFERED_BYTES_MAX;
 use super::target::{Master, Target};
 use super::{Job, Mode, compression, index_size};
-use crate::contents::SlotUse;
+use crate::contents::SlotUsage;
 use client::Info;
 use common::print_error;
 use common::progress::counted;
@@ -30,7 +30,7 @@ const LIMITS: [&str; 3] = ["maxmemory", "container_memory_limit", "total_system_
 
 /// How far the masters may exceed `maxmemory` during a restore.
 #[derive(Default)]
-pub(super) struct Room {
+pub(super) struct MemoryAllowance {
     /// The allowance for the value in transit.
     value_bytes: u64,
     /// The slots of masters that keep none of their existing keys, so that exceeding the limit cannot evict any of
@@ -43,7 +43,7 @@ pub(super) struct Room {
     pub measurements: Measurements,
 }
 
-impl Room {
+impl MemoryAllowance {
     pub(super) fn spare_bytes(&self, master: &Master) -> u64 {
         let limit = master.info.number("maxmemory").filter(|_| self.is_unchecked || self.empties(master));
         self.value_bytes.saturating_add(limit.map_or(0, overshoot_bytes))
@@ -65,7 +65,7 @@ pub(super) fn check(
     job: &Job,
     changes: &Changes,
     is_unchecked: bool,
-) -> Result<Room, Error> {
+) -> Result<MemoryAllowance, Error> {
     let indexes =
         if is_unchecked { Default::default() } else { index_size::measure(target, job, &changes.indexes)? };
     let mut room = find_room(target, job, changes, &indexes, Measurements::default(), is_unchecked);
@@ -89,10 +89,10 @@ fn find_room(
     indexes: &BTreeMap<u16, u64>,
     measurements: Measurements,
     is_unchecked: bool,
-) -> Result<Room, Error> {
+) -> Result<MemoryAllowance, Error> {
     let has_checkpoint = Checkpoint::in_key(target)?.is_some();
     let mut room =
-        Room { is_unchecked, measurements, stream_bytes_max: BUFFERED_BYTES_MAX, ..Room::default() };
+        MemoryAllowance { is_unchecked, measurements, stream_bytes_max: BUFFERED_BYTES_MAX, ..MemoryAllowance::default() };
     for master in &mut target.masters {
         let (name, limit) = lowest_limit(&master.info, &LIMITS).unwrap_or(("", u64::MAX));
         let checkpoints = u64::from(has_checkpoint && master.slots.contains(Slot::of(CHECKPOINT_KEY)));
@@ -218,7 +218,7 @@ fn overheads(master: &Master) -> (u64, u64, u64) {
     }
 }
 
-fn needed_bytes(slot: &SlotUse, master: &Master, is_rounded: bool) -> u64 {
+fn needed_bytes(slot: &SlotUsage, master: &Master, is_rounded: bool) -> u64 {
     let (per_key, per_expiry, per_element) = overheads(master);
     let overhead =
         slot.keys * per_key + slot.expiring_keys * per_expiry + slot.memory.unpacked_elements * per_element;

@@ -244,7 +244,7 @@ pub fn run(args: &Restore) -> Result<(), Error> {
         ..own.cloned().unwrap_or_default()
     };
     let evictions = memory::evictions(&target);
-    let mut run = Run { target, job, changes, approval, checkpoint };
+    let mut run = RestoreRun { target, job, changes, approval, checkpoint };
     let outcome = run.complete();
     memory::warn_of_evictions(&run.target, &evictions);
     outcome?;
@@ -283,7 +283,7 @@ fn abandon(args: &Restore) -> Result<(), Error> {
 }
 
 /// An approved restore.
-struct Run {
+struct RestoreRun {
     target: Target,
     job: Job,
     changes: Changes,
@@ -291,7 +291,7 @@ struct Run {
     checkpoint: Checkpoint,
 }
 
-impl Run {
+impl RestoreRun {
     fn complete(&mut self) -> Result<(), Error> {
         self.job.archive.tell_leases(Stage::Writing);
         for _ in 0..PASSES_MAX {
@@ -322,7 +322,7 @@ impl Run {
     }
 
     fn write(&mut self, is_continued: bool) -> Result<(), Error> {
-        let Run { target, job, changes, approval, checkpoint } = self;
+        let RestoreRun { target, job, changes, approval, checkpoint } = self;
         if is_continued {
             print_line!(
                 "Continuing an unfinished restore after {}.",
@@ -364,7 +364,7 @@ impl Run {
 
     /// Returns false if a master was lost before it had saved the keys.
     fn end(&mut self) -> Result<bool, Error> {
-        let Run { target, job, checkpoint, .. } = self;
+        let RestoreRun { target, job, checkpoint, .. } = self;
         if let Err(error) = raised_limit::set_back(target, &checkpoint.limits) {
             print_error!("Warning: maxmemory may still be raised on {error}");
         }

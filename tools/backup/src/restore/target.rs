@@ -2,9 +2,9 @@
 //! redirect, a failover or a lost connection.
 
 use super::checkpoint::Checkpoint;
-use super::memory::Room;
+use super::memory::MemoryAllowance;
 use crate::deployment::{Deployment, Kind, Layout, check_is_master, check_no_open_slot, online_replicas};
-use crate::patience::{Patience, unix_ms};
+use crate::patience::{RetryDeadline, unix_ms};
 use client::topology::SlotRange;
 use client::{Address, Auth, Client, ClientError, Info, Value, field};
 use common::approval::Keys;
@@ -80,7 +80,7 @@ impl Master {
         self.claimable_bytes.is_some()
     }
 
-    fn claim(&mut self, slots: &SlotSet, run: Option<&str>, room: &Room) -> Result<(), Error> {
+    fn claim(&mut self, slots: &SlotSet, run: Option<&str>, room: &MemoryAllowance) -> Result<(), Error> {
         self.is_claimed = self.slots.count_common(slots) > 0;
         if let Some(run) = run.filter(|_| self.is_claimed && self.has_state()) {
             let bytes = room.spare_bytes(self).to_string();
@@ -197,7 +197,7 @@ fn recipient(address: &Address, info: &Info) -> Result<Recipient, Error> {
 }
 
 /// A batch whose replies are not read yet.
-pub(super) struct Sent {
+pub(super) struct SentBatch {
     /// For each master, the indexes of the commands sent to it.
     commands: Result<Vec<Vec<usize>>, Error>,
 }
@@ -207,14 +207,14 @@ pub(super) struct Target {
     pub masters: Vec<Master>,
     /// For each slot, its owner's index in `masters`.
     owners: Vec<Option<usize>>,
-    pub patience: Patience,
+    pub patience: RetryDeadline,
     /// The highest replica count seen on any master during this run.
     pub replicas_seen: usize,
     pub without_slots: Vec<Address>,
     /// The slots whose masters are claimed on every reconnect, using `run` and `room`. `run` is `None` for a dry run.
     slots: SlotSet,
     run: Option<String>,
-    pub room: Room,
+    pub room: MemoryAllowance,
 }
 
 impl Target {
@@ -224,12 +224,12 @@ impl Target {
             deployment,
             masters: Vec::new(),
             owners: Vec::new(),
-            patience: Patience::new(wait_s),
+            patience: RetryDeadline::new(wait_s),
             replicas_seen: 0,
             without_slots: Vec::new(),
             slots: SlotSet::all(),
             run: None,
-            room: Room::default(),
+            room: MemoryAllowance::default(),
         };
         target.connect()?;
         Ok(target)
@@ -385,8 +385,8 @@ impl Target {
     }
 
     /// The first half of [`Target::exchange`]. The next call must be [`Target::complete`].
-    pub(super) fn send(&mut self, batch: &Batch) -> Sent {
-        Sent { commands: self.send_some(batch, 0..batch.len()) }
+    pub(super) fn send(&mut self, batch: &Batch) -> SentBatch {
+        SentBatch { commands: self.send_some(batch, 0..batch.len()) }
     }
 
     fn send_some(
@@ -407,12 +407,12 @@ impl Target {
         Ok(by_master)
     }
 
-    pub(super) fn complete(&mut self, batch: &Batch, mut sent: Sent) -> Result<Vec<Value>, Error> {
+    pub(super) fn complete(&mut self, batch: &Batch, mut sent: SentBatch) -> Result<Vec<Value>, Error> {
         let mut replies = vec![None; batch.len()];
         while let Err(error) = sent.commands.and_then(|commands| self.receive(&commands, &mut replies)) {
             self.recover(error)?;
             let open = (0..replies.len()).filter(|&number| replies[number].is_none());
-            sent = Sent { commands: self.send_some(batch, open) };
+            sent = SentBatch { commands: self.send_some(batch, open) };
         }
         self.patience.renew();
         Ok(replies.into_iter().flatten().collect())

@@ -12,11 +12,11 @@ use survey::Error;
 
 pub(super) struct Directory {
     pub location: Location,
-    exclusion: Exclusion,
+    exclusion: OverwriteProtection,
 }
 
 /// Keeps a second backup from overwriting the files of this one.
-enum Exclusion {
+enum OverwriteProtection {
     /// `None` if the file system has no locks for directories, like NFS.
     Lock { _lock: Option<Flock<File>> },
     /// A bucket has no locks, so the names of the files have a random part.
@@ -27,7 +27,7 @@ fn is_of_backup(name: &str) -> bool {
     name == manifest::NAME || manifest::is_of_shard(name)
 }
 
-fn lock(location: &Location) -> Result<Exclusion, Error> {
+fn lock(location: &Location) -> Result<OverwriteProtection, Error> {
     let path = &location.path;
     let handle = fs::create_dir_all(path).and_then(|()| File::open(path));
     match Flock::lock(
@@ -37,7 +37,7 @@ fn lock(location: &Location) -> Result<Exclusion, Error> {
         Err((_, Errno::EWOULDBLOCK)) => {
             Err(Error::Usage(format!("another backup is writing to {}", path.display())))
         }
-        lock => Ok(Exclusion::Lock { _lock: lock.ok() }),
+        lock => Ok(OverwriteProtection::Lock { _lock: lock.ok() }),
     }
 }
 
@@ -46,7 +46,7 @@ impl Directory {
     pub(super) fn claim(location: &Location) -> Result<Directory, Error> {
         let exclusion = match location.is_local() {
             true => lock(location)?,
-            false => Exclusion::Tag(RandomState::new().hash_one(0) as u32),
+            false => OverwriteProtection::Tag(RandomState::new().hash_one(0) as u32),
         };
         remove_uncommitted(location).map_err(|error| location.error("write to", error))?;
         check_is_free(location)?;
@@ -59,8 +59,8 @@ impl Directory {
 
     pub(super) fn file_name(&self, number: usize) -> String {
         match self.exclusion {
-            Exclusion::Lock { .. } => format!("shard-{}.rdb", number + 1),
-            Exclusion::Tag(tag) => format!("shard-{}-{tag:08x}.rdb", number + 1),
+            OverwriteProtection::Lock { .. } => format!("shard-{}.rdb", number + 1),
+            OverwriteProtection::Tag(tag) => format!("shard-{}-{tag:08x}.rdb", number + 1),
         }
     }
 

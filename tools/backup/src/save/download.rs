@@ -2,7 +2,7 @@
 
 use super::directory::Directory;
 use super::source::{Deadline, Position, Source};
-use crate::manifest::{Listed, hex};
+use crate::manifest::{ManifestFile, hex};
 use crate::patience;
 use crate::storage::NewFile;
 use client::snapshot::{self, Payload};
@@ -106,7 +106,7 @@ impl<'d> Download<'d> {
     }
 
     /// Writes and finishes the file of the shard with this number, but does not publish it.
-    pub(super) fn save(self, number: usize, slots: &[SlotRange]) -> Result<(Listed, NewFile), Error> {
+    pub(super) fn save(self, number: usize, slots: &[SlotRange]) -> Result<(ManifestFile, NewFile), Error> {
         let Download { mut link, position } = self;
         let line = link.line(None)?;
         let payload = Payload::parse(&line).ok_or_else(|| link.unexpected(&line))?;
@@ -116,12 +116,12 @@ impl<'d> Download<'d> {
         let file = directory.create(&name, link.source.memory_bytes())?;
         let path = directory.location.path.join(&name);
         let mut copy =
-            Copying { link, payload, file, path, hash: Context::new(&SHA256), bytes: 0, error: None };
+            TeeReader { link, payload, file, path, hash: Context::new(&SHA256), bytes: 0, error: None };
         let (counts, during_restore) = copy.count_keys(SlotSet::of(slots.iter().copied()))?;
-        let Copying { link, mut file, path, hash, bytes, .. } = copy;
+        let TeeReader { link, mut file, path, hash, bytes, .. } = copy;
         drop(link);
         file.finish().map_err(|error| Error::file("write", path, error))?;
-        let listed = Listed {
+        let listed = ManifestFile {
             name,
             bytes,
             sha256: hex(hash.finish().as_ref()),
@@ -153,7 +153,7 @@ impl Link<'_> {
 }
 
 /// A reader that copies the snapshot to a file as it is read.
-struct Copying<'c> {
+struct TeeReader<'c> {
     link: Link<'c>,
     payload: Payload,
     file: NewFile,
@@ -164,7 +164,7 @@ struct Copying<'c> {
     error: Option<Error>,
 }
 
-impl Copying<'_> {
+impl TeeReader<'_> {
     /// Copies the whole snapshot. Returns the key counts inside and outside `slots` (`None` if the format is too new to
     /// parse), and whether the snapshot contains a restore checkpoint.
     fn count_keys(&mut self, slots: SlotSet) -> Result<(Option<[u64; 2]>, bool), Error> {
@@ -213,7 +213,7 @@ impl Copying<'_> {
     }
 }
 
-impl Read for Copying<'_> {
+impl Read for TeeReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.copy(buffer).map_err(|error| {
             self.error = Some(error);

@@ -9,9 +9,9 @@ mod scan;
 mod source;
 
 use crate::args::Backup;
-use crate::deployment::{Deployment, Kind, Layout, Shard, impatient};
-use crate::manifest::{self, Listed, Manifest};
-use crate::patience::{self, Patience};
+use crate::deployment::{Deployment, Kind, Layout, Shard, with_short_timeout};
+use crate::manifest::{self, ManifestFile, Manifest};
+use crate::patience::{self, RetryDeadline};
 use crate::storage::{Location, NewFile};
 use client::{Address, Client};
 use common::parallel::in_parallel;
@@ -20,11 +20,11 @@ use common::{print_error, print_line};
 use directory::Directory;
 use download::{Download, Transfers};
 use operations::cluster::require_one_node;
-use owners::Owners;
+use owners::SlotOwnership;
 use protocol::slot_set::SlotSet;
 use protocol::{SLOT_COUNT, Slot};
 use records::CHECKPOINT_KEY;
-use source::{Choice, Source};
+use source::{SourceSelector, Source};
 use std::path::Path;
 use survey::clock::Stopwatch;
 use survey::table::{self, Align, Table};
@@ -42,8 +42,8 @@ enum Failure {
 }
 
 #[derive(Default)]
-struct Saved {
-    files: Vec<(Listed, NewFile)>,
+struct SavedBackup {
+    files: Vec<(ManifestFile, NewFile)>,
     /// How long writes were paused, if they were.
     paused_ms: Option<u64>,
     lacks_functions: bool,
@@ -54,7 +54,7 @@ struct Saver<'s> {
     args: &'s Backup,
     deployment: Deployment,
     directory: Directory,
-    choice: Choice,
+    choice: SourceSelector,
     is_cluster: bool,
 }
 
@@ -74,14 +74,14 @@ pub(crate) fn run(args: &Backup, location: &Location) -> Result<(), Error> {
     if args.dated {
         metric::report(&mut deployment, args, metric::EXPECTED);
     }
-    let choice = Choice::new(&deployment, args);
+    let choice = SourceSelector::new(&deployment, args);
     let is_cluster = deployment.kind == Kind::Cluster;
     let is_of_one_shard = args.only_node || deployment.kind == Kind::Sentinel;
     let had_checkpoint =
         (is_of_one_shard || args.one_by_one) && has_checkpoint(&mut deployment) == Some(true);
     patience::catch_signals()?;
     let mut saver = Saver { args, deployment, directory: Directory::claim(location)?, choice, is_cluster };
-    let mut patience = Patience::new(args.access.wait);
+    let mut patience = RetryDeadline::new(args.access.wait);
     let mut attempts = 0;
     let watch = Stopwatch::start();
     let (created_unix_ms, saved) = loop {
@@ -110,7 +110,7 @@ pub(crate) fn run(args: &Backup, location: &Location) -> Result<(), Error> {
             }
         }
     };
-    let (listed, files): (Vec<Listed>, Vec<NewFile>) = saved.files.into_iter().unzip();
+    let (listed, files): (Vec<ManifestFile>, Vec<NewFile>) = saved.files.into_iter().unzip();
     let mut manifest = Manifest {
         format: manifest::FORMAT,
         created_unix_ms,
@@ -161,7 +161,7 @@ fn has_checkpoint(deployment: &mut Deployment) -> Option<bool> {
     let view = deployment.layout().ok()?.view?;
     let slot = Slot::of(CHECKPOINT_KEY);
     let owner = view.nodes.iter().find(|node| SlotSet::of(node.slots.iter().copied()).contains(slot))?;
-    let mut client = Client::open(&owner.address, &impatient(deployment.auth())).ok()?;
+    let mut client = Client::open(&owner.address, &with_short_timeout(deployment.auth())).ok()?;
     Some(client.request(&[&b"EXISTS"[..], CHECKPOINT_KEY]).ok()?.integer()? > 0)
 }
 
@@ -191,7 +191,7 @@ fn advise_on_lost_master(error: &Error, args: &Backup) {
 }
 
 impl Saver<'_> {
-    fn attempt(&mut self) -> Result<Saved, Failure> {
+    fn attempt(&mut self) -> Result<SavedBackup, Failure> {
         if self.args.scan {
             let (saved, is_cluster) = scan::attempt(&mut self.deployment, &self.directory, self.args)?;
             self.is_cluster = is_cluster;
@@ -209,7 +209,7 @@ impl Saver<'_> {
             let files =
                 shards.iter().enumerate().map(save).collect::<Result<_, _>>().map_err(Failure::Late)?;
             owners.check_again().map_err(Failure::Late)?;
-            return Ok(Saved { files, ..Saved::default() });
+            return Ok(SavedBackup { files, ..SavedBackup::default() });
         }
         let is_paused = shards.len() > 1 && owners.can_pause;
         let sources =
@@ -221,7 +221,7 @@ impl Saver<'_> {
                 in_parallel(all, |(number, (shard, source))| self.save(&transfers, number, shard, source));
             let files =
                 files.and_then(|files| owners.check_again().map(|()| files)).map_err(Failure::Late)?;
-            return Ok(Saved { files, ..Saved::default() });
+            return Ok(SavedBackup { files, ..SavedBackup::default() });
         }
         match sources.iter().find(|source| source.is_busy()) {
             Some(source) => Err(Failure::Busy(source.address().clone())),
@@ -229,13 +229,13 @@ impl Saver<'_> {
         }
     }
 
-    fn survey(&mut self) -> Result<(Layout, Owners), Error> {
+    fn survey(&mut self) -> Result<(Layout, SlotOwnership), Error> {
         if self.args.only_node {
-            return Ok((owners::of_one_node(&self.deployment)?, Owners::default()));
+            return Ok((owners::of_one_node(&self.deployment)?, SlotOwnership::default()));
         }
         let layout = self.deployment.layout()?;
         self.is_cluster = layout.view.is_some();
-        let owners = Owners::check(&self.deployment, &layout, true)?;
+        let owners = SlotOwnership::check(&self.deployment, &layout, true)?;
         Ok((layout, owners))
     }
 
@@ -245,8 +245,8 @@ impl Saver<'_> {
         number: usize,
         shard: &Shard,
         source: Source,
-    ) -> Result<(Listed, NewFile), Error> {
-        self.choice.blaming(source.address().clone(), || {
+    ) -> Result<(ManifestFile, NewFile), Error> {
+        self.choice.avoid_on_failure(source.address().clone(), || {
             transfers.run(|| Download::begin(source, transfers, None)?.save(number, &shard.slots))
         })
     }
@@ -256,12 +256,12 @@ impl Saver<'_> {
         transfers: &Transfers<'_>,
         shards: &[Shard],
         sources: Vec<Source>,
-        owners: &Owners,
-    ) -> Result<Saved, Error> {
+        owners: &SlotOwnership,
+    ) -> Result<SavedBackup, Error> {
         let pause = pause::Pause::begin(shards, self.deployment.auth(), self.args.max_pause)?;
         let deadline = Some(pause.deadline);
         let downloads = in_parallel(sources.into_iter().zip(&pause.positions), |(mut source, position)| {
-            self.choice.blaming(source.address().clone(), || {
+            self.choice.avoid_on_failure(source.address().clone(), || {
                 source.catch_up(position.clone(), pause.deadline)?;
                 transfers.run(|| Download::begin(source, transfers, deadline))
             })
@@ -270,13 +270,13 @@ impl Saver<'_> {
         owners.check_again()?;
         let files = in_parallel(shards.iter().zip(downloads).enumerate(), |(number, (shard, download))| {
             let address = download.address().clone();
-            self.choice.blaming(address, || transfers.run(|| download.save(number, &shard.slots)))
+            self.choice.avoid_on_failure(address, || transfers.run(|| download.save(number, &shard.slots)))
         })?;
-        Ok(Saved { files, paused_ms: Some(paused_ms), ..Saved::default() })
+        Ok(SavedBackup { files, paused_ms: Some(paused_ms), ..SavedBackup::default() })
     }
 }
 
-fn slot_count(file: &Listed) -> usize {
+fn slot_count(file: &ManifestFile) -> usize {
     file.ranges().map(|range| range.len()).sum()
 }
 

@@ -2,7 +2,7 @@
 
 use super::source::can_pause;
 use crate::deployment::{
-    ALL_SLOTS, Deployment, Kind, Layout, Shard, check_is_master, check_no_open_slot, impatient,
+    ALL_SLOTS, Deployment, Kind, Layout, Shard, check_is_master, check_no_open_slot, with_short_timeout,
 };
 use client::topology::{Direction, SlotRange, View};
 use client::{Address, Auth, Client};
@@ -12,12 +12,12 @@ use survey::Error;
 
 /// A record of slot ownership, used to detect changes. The default value checks nothing.
 #[derive(Default)]
-pub(crate) struct Owners {
+pub(crate) struct SlotOwnership {
     auth: Auth,
     masters: Vec<Address>,
     view: Option<View>,
     /// What each master has said about itself.
-    claims: Vec<Claim>,
+    claims: Vec<MasterState>,
     /// Whether the masters are asked for `can_pause`, which needs the permission to run REPLCONF.
     wants_pause: bool,
     /// All masters know REPLCONF BACKUP-PAUSE.
@@ -25,29 +25,29 @@ pub(crate) struct Owners {
 }
 
 #[derive(PartialEq)]
-struct Claim {
+struct MasterState {
     run_id: String,
     /// Reveals a slot that was migrated away and back.
     config_epoch: u64,
     can_pause: bool,
 }
 
-impl Owners {
+impl SlotOwnership {
     pub(crate) fn check(
         deployment: &Deployment,
         layout: &Layout,
         wants_pause: bool,
-    ) -> Result<Owners, Error> {
+    ) -> Result<SlotOwnership, Error> {
         if deployment.kind == Kind::Server {
-            return Ok(Owners::default());
+            return Ok(SlotOwnership::default());
         }
         let masters = layout.shards.iter().map(|shard| shard.master.clone()).collect();
-        let mut owners = Owners {
+        let mut owners = SlotOwnership {
             auth: deployment.auth().clone(),
             masters,
             view: layout.view.clone(),
             wants_pause,
-            ..Owners::default()
+            ..SlotOwnership::default()
         };
         owners.claims = owners.ask()?;
         owners.can_pause = owners.claims.iter().all(|claim| claim.can_pause);
@@ -61,7 +61,7 @@ impl Owners {
         }
     }
 
-    fn ask(&self) -> Result<Vec<Claim>, Error> {
+    fn ask(&self) -> Result<Vec<MasterState>, Error> {
         in_parallel(&self.masters, |address| {
             let mut client = Client::open(address, &self.auth)?;
             let info = client.info()?;
@@ -77,7 +77,7 @@ impl Owners {
                 }
                 None => 0,
             };
-            Ok(Claim {
+            Ok(MasterState {
                 run_id: info.text("run_id").to_owned(),
                 config_epoch,
                 can_pause: self.wants_pause && can_pause(&mut client, &info)?,
@@ -90,7 +90,7 @@ impl Owners {
         let nodes = self.view.iter().flat_map(View::members);
         let masters = nodes.filter(|node| node.is_master() && node.slots.is_empty() && !node.is_suspected());
         in_parallel(masters, |node| {
-            let view = Client::open(&node.address, &impatient(&self.auth))
+            let view = Client::open(&node.address, &with_short_timeout(&self.auth))
                 .ok()
                 .and_then(|mut client| view_of(&mut client).ok());
             let has_slots = view.is_some_and(|view| view.myself().is_some_and(|node| !node.slots.is_empty()));

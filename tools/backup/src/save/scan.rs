@@ -1,13 +1,13 @@
 //! `balas backup --scan`: saves shards key by key, for servers that refuse a full sync.
 
 use super::directory::Directory;
-use super::owners::{self, Owners};
-use super::{Failure, Saved};
+use super::owners::{self, SlotOwnership};
+use super::{Failure, SavedBackup};
 use crate::args::Backup;
-use crate::deployment::{Deployment, Layout, impatient};
-use crate::manifest::{Listed, hex};
+use crate::deployment::{Deployment, Layout, with_short_timeout};
+use crate::manifest::{ManifestFile, hex};
 use crate::patience;
-use crate::scanning::{Abort, Node, check_layout, in_few_threads};
+use crate::scanning::{AbortFlag, Node, check_layout, in_few_threads};
 use crate::storage::NewFile;
 use client::RestoreState;
 use common::parallel::in_parallel;
@@ -39,13 +39,13 @@ pub(super) fn attempt(
     deployment: &mut Deployment,
     directory: &Directory,
     args: &Backup,
-) -> Result<(Saved, bool), Failure> {
+) -> Result<(SavedBackup, bool), Failure> {
     let (owners, mut nodes) = connect(deployment, args).map_err(Failure::Early)?;
-    let mut saved = Saved::default();
+    let mut saved = SavedBackup::default();
     let sources = nodes.iter_mut().enumerate().map(|(number, node)| prepare(number, node, args, &mut saved));
     let sources: Vec<Source<'_>> = sources.collect::<Result<_, _>>().map_err(Failure::Early)?;
     let bar = progress::of_keys("saving", sources.iter().map(|source| source.node.info.keys()).sum());
-    let abort = Abort::default();
+    let abort = AbortFlag::default();
     let progress = |keys| {
         bar.inc(keys);
         patience::check_signal().and_then(|()| abort.check())
@@ -71,10 +71,10 @@ pub(super) fn attempt(
     Ok((saved, nodes.iter().any(|node| node.info.is_in_cluster())))
 }
 
-fn connect(deployment: &mut Deployment, args: &Backup) -> Result<(Owners, Vec<Node>), Error> {
+fn connect(deployment: &mut Deployment, args: &Backup) -> Result<(SlotOwnership, Vec<Node>), Error> {
     let layout = layout(deployment, args)?;
     let pace = Arc::new(Pace::new(args.rate));
-    let owners = if args.only_node { Owners::default() } else { Owners::check(deployment, &layout, false)? };
+    let owners = if args.only_node { SlotOwnership::default() } else { SlotOwnership::check(deployment, &layout, false)? };
     let mut nodes =
         in_parallel(&layout.shards, |shard| Node::open(shard, deployment.auth(), &pace, args.access.wait))?;
     if layout.view.is_none() && !args.only_node {
@@ -88,14 +88,14 @@ fn prepare<'n>(
     number: usize,
     node: &'n mut Node,
     args: &Backup,
-    saved: &mut Saved,
+    saved: &mut SavedBackup,
 ) -> Result<Source<'n>, Error> {
     if !args.only_node {
         if !node.info.is_master() && !node.info.is_linked() {
             let reason = "is a replica without a link to its master. --only-node saves it anyway";
             return Err(Error::not_ready(node.address(), reason));
         }
-        restarted::require_complete(&mut node.reader.client, &node.info, &impatient(&node.auth))?;
+        restarted::require_complete(&mut node.reader.client, &node.info, &with_short_timeout(&node.auth))?;
     }
     let libraries = match node.libraries()? {
         libraries if args.keys_only => {
@@ -116,7 +116,7 @@ fn save(
     source: Source<'_>,
     directory: &Directory,
     progress: Progress<'_>,
-) -> Result<(Listed, NewFile), Error> {
+) -> Result<(ManifestFile, NewFile), Error> {
     let Source { number, node, libraries } = source;
     let name = directory.file_name(number);
     let mut dialect = dialect_of(&node.info);
@@ -124,7 +124,7 @@ fn save(
     let libraries = Vec::from_iter(libraries.iter().map(Vec::as_slice));
     loop {
         let file = directory.create(&name, node.info.number("used_memory").unwrap_or(0))?;
-        let mut out = Hashing { file, hash: Context::new(&SHA256), bytes: 0 };
+        let mut out = HashingWriter { file, hash: Context::new(&SHA256), bytes: 0 };
         let mut export = Export::begin(&mut out, &path, dialect, &libraries)?;
         match (add_databases(node, &mut export, progress), export.needed_dialect()) {
             (Ok(()), _) => {}
@@ -142,7 +142,7 @@ fn save(
         // Backups with the same ID belong to one series, so it must not be empty.
         let id = Some(node.info.text("master_replid")).filter(|id| !id.is_empty());
         let stand_in = || format!("{:016x}", RandomState::new().hash_one(0));
-        let listed = Listed {
+        let listed = ManifestFile {
             name,
             bytes: out.bytes,
             sha256: hex(out.hash.finish().as_ref()),
@@ -167,13 +167,13 @@ fn add_databases(node: &mut Node, export: &mut Export<'_>, progress: Progress<'_
     Ok(())
 }
 
-struct Hashing {
+struct HashingWriter {
     file: NewFile,
     hash: Context,
     bytes: u64,
 }
 
-impl Write for Hashing {
+impl Write for HashingWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.file.write(bytes)?;
         self.hash.update(bytes);

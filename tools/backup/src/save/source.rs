@@ -2,7 +2,7 @@
 
 use super::pause;
 use crate::args::Backup;
-use crate::deployment::{Deployment, Kind, Shard, impatient, online_replicas};
+use crate::deployment::{Deployment, Kind, Shard, with_short_timeout, online_replicas};
 use crate::patience::sleep;
 use client::{Address, Auth, Client, Info, MasterLink, RestoreState};
 use common::print_line;
@@ -72,7 +72,7 @@ pub(super) struct Source {
     needed: Position,
 }
 
-pub(super) struct Choice {
+pub(super) struct SourceSelector {
     auth: Auth,
     uses_replicas: bool,
     accepts_stale: bool,
@@ -95,9 +95,9 @@ fn refuses_backups(info: &Info) -> bool {
     info.restore().is_some_and(|state| state != RestoreState::Saving)
 }
 
-impl Choice {
-    pub(super) fn new(deployment: &Deployment, args: &Backup) -> Choice {
-        Choice {
+impl SourceSelector {
+    pub(super) fn new(deployment: &Deployment, args: &Backup) -> SourceSelector {
+        SourceSelector {
             auth: deployment.auth().clone(),
             uses_replicas: !args.from_masters && !args.only_node,
             accepts_stale: args.only_node,
@@ -107,7 +107,7 @@ impl Choice {
     }
 
     /// Runs a step of a snapshot. If it fails, later attempts prefer other nodes.
-    pub(super) fn blaming<T>(
+    pub(super) fn avoid_on_failure<T>(
         &self,
         node: Address,
         step: impl FnOnce() -> Result<T, Error>,
@@ -123,7 +123,7 @@ impl Choice {
     pub(super) fn source(&self, shard: &Shard, is_paused: bool) -> Result<Source, Error> {
         let mut master = Client::open(&shard.master, &self.auth)?;
         let info = master.info()?;
-        match restarted::require_complete(&mut master, &info, &impatient(&self.auth)) {
+        match restarted::require_complete(&mut master, &info, &with_short_timeout(&self.auth)) {
             Err(error) if self.accepts_stale => print_line!("Warning: {error}"),
             result => result?,
         }
@@ -147,7 +147,7 @@ impl Choice {
         if self.avoided.lock().expect("no thread panics").contains(address) {
             return Ok(None);
         }
-        let mut client = Client::open(address, &impatient(&self.auth))?;
+        let mut client = Client::open(address, &with_short_timeout(&self.auth))?;
         let info = client.info()?;
         // A writable replica can have other keys than its master.
         let is_copy = info.is_linked() && info.text("slave_read_only") != "0";
@@ -186,7 +186,7 @@ impl Source {
     ///
     /// The transfer is diskless, even though stock servers then wait for `repl-diskless-sync-delay`. A disk-based sync
     /// would replace their dump.rdb, and they would refuse writes if saving it failed.
-    fn introduce(&mut self, choice: &Choice) -> Result<(), Error> {
+    fn introduce(&mut self, choice: &SourceSelector) -> Result<(), Error> {
         // A replica without keys may never have reached its master.
         let is_stale = choice.accepts_stale && self.info.link() == Some(MasterLink::Down) && self.keys() > 0;
         if is_stale {

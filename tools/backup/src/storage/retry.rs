@@ -28,19 +28,19 @@ static HAS_ANSWERED: AtomicBool = AtomicBool::new(false);
 
 /// An HTTP layer that retries a request for `wait_s` seconds after its first failure.
 #[derive(Debug)]
-pub(super) struct Repeating<T> {
+pub(super) struct RetryLayer<T> {
     pub inner: T,
     pub wait_s: u32,
 }
 
-impl HttpConnector for Repeating<ReqwestConnector> {
+impl HttpConnector for RetryLayer<ReqwestConnector> {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(Repeating { inner: self.inner.connect(options)?, wait_s: self.wait_s }))
+        Ok(HttpClient::new(RetryLayer { inner: self.inner.connect(options)?, wait_s: self.wait_s }))
     }
 }
 
 #[async_trait::async_trait]
-impl HttpService for Repeating<HttpClient> {
+impl HttpService for RetryLayer<HttpClient> {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let mut failing = None;
         loop {

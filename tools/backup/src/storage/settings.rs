@@ -3,7 +3,7 @@
 //! **Invariant:** without `--instance-credentials`, the settings have keys or a web identity. With neither, `object_store`
 //! would ask a metadata service.
 
-use super::retry::Repeating;
+use super::retry::RetryLayer;
 use crate::args::Storage;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
 use object_store::client::ReqwestConnector;
@@ -19,7 +19,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(45);
 pub(super) fn from_environment(storage: Storage, wait_s: u32) -> Result<AmazonS3Builder, Error> {
     let mut settings = AmazonS3Builder::new()
         .with_client_options(client_options()?)
-        .with_http_connector(Repeating { inner: ReqwestConnector::default(), wait_s })
+        .with_http_connector(RetryLayer { inner: ReqwestConnector::default(), wait_s })
         .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
         // Not every store has DeleteObjects.
         .with_disable_bulk_delete(true);
