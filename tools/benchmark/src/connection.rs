@@ -4,7 +4,7 @@ use crate::clock;
 use crate::error::Error;
 use crate::load::{Batch, Load};
 use crate::node::Node;
-use crate::replies::{Failure, Refusal, Replies};
+use crate::replies::{Failure, RefusedRequests, ReplyCounter};
 use crate::stream::Stream;
 use client::ClientError;
 use mio::event::Event;
@@ -35,17 +35,17 @@ enum State {
 }
 
 /// The reason why a connection is ready for a batch.
-pub(crate) enum Progress {
+pub(crate) enum ReadyReason {
     Opened,
-    Answered(Answer),
+    Answered(BatchResult),
 }
 
 /// The result of a batch.
-pub(crate) struct Answer {
+pub(crate) struct BatchResult {
     pub batch: Batch,
     /// The time from sending the batch to the first reply byte. It excludes the time spent reading replies.
     pub latency_us: u64,
-    pub refusal: Option<Refusal>,
+    pub refusal: Option<RefusedRequests>,
 }
 
 pub(crate) struct Connection<'a> {
@@ -57,7 +57,7 @@ pub(crate) struct Connection<'a> {
     batch_bytes: Cow<'a, [u8]>,
     /// The range of the setup commands or batch, depending on `state`, that remains to be sent.
     unsent: Range<usize>,
-    replies: Replies,
+    replies: ReplyCounter,
 }
 
 impl<'a> Connection<'a> {
@@ -70,7 +70,7 @@ impl<'a> Connection<'a> {
         let stream = Stream::open(&node, load.options.auth.socket.tls.as_ref(), registry, token)
             .map_err(|error| unreachable_node(&node, error))?;
         let batch_bytes = Cow::Borrowed(&load.batch_bytes[..]);
-        let replies = Replies::default();
+        let replies = ReplyCounter::default();
         Ok(Connection { load, node, stream, state: State::Connecting, batch_bytes, unsent: 0..0, replies })
     }
 
@@ -100,7 +100,7 @@ impl<'a> Connection<'a> {
     }
 
     /// Handles a socket event, using `buffer` for reads.
-    pub(crate) fn handle(&mut self, event: &Event, buffer: &mut [u8]) -> Result<Option<Progress>, Error> {
+    pub(crate) fn handle(&mut self, event: &Event, buffer: &mut [u8]) -> Result<Option<ReadyReason>, Error> {
         if matches!(self.state, State::Retired) {
             return Ok(None);
         }
@@ -156,16 +156,16 @@ impl<'a> Connection<'a> {
     }
 
     /// Becomes ready if all is sent and all replies have arrived.
-    fn finish(&mut self) -> Option<Progress> {
+    fn finish(&mut self) -> Option<ReadyReason> {
         if !self.unsent.is_empty() || !self.replies.are_complete() {
             return None;
         }
         match std::mem::replace(&mut self.state, State::Ready) {
-            State::Connecting | State::SettingUp => Some(Progress::Opened),
+            State::Connecting | State::SettingUp => Some(ReadyReason::Opened),
             State::Ready | State::Retired => None,
             State::Waiting { batch, sent_at, answered_at } => {
                 let latency_us = answered_at.unwrap_or(sent_at).duration_since(sent_at).as_micros() as u64;
-                Some(Progress::Answered(Answer { batch, latency_us, refusal: self.replies.take_refusal() }))
+                Some(ReadyReason::Answered(BatchResult { batch, latency_us, refusal: self.replies.take_refusal() }))
             }
         }
     }

@@ -13,7 +13,7 @@ pub(crate) struct Latencies(Histogram<u64>);
 
 /// One line of a distribution: `count` requests took at most `us`.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(crate) struct Step {
+pub(crate) struct DistributionRow {
     pub percent: f64,
     pub us: u64,
     pub count: u64,
@@ -55,12 +55,12 @@ impl Latencies {
     }
 
     /// Returns the latencies at 0, 50, 75, 87.5 percent and so on, each one once, and at 100 percent.
-    pub(crate) fn by_percentile(&self) -> Vec<Step> {
+    pub(crate) fn by_percentile(&self) -> Vec<DistributionRow> {
         let mut steps = Vec::new();
         let mut percent = 0.0;
         for step in self.cumulative() {
             if step.percent >= percent {
-                steps.push(Step { percent, ..step });
+                steps.push(DistributionRow { percent, ..step });
             }
             if step.count == self.0.len() {
                 steps.push(step);
@@ -75,9 +75,9 @@ impl Latencies {
 
     /// Returns the share of requests at each tenth of a millisecond, and above two milliseconds at each whole one.
     /// Steps without further requests are left out.
-    pub(crate) fn by_latency(&self) -> Vec<Step> {
+    pub(crate) fn by_latency(&self) -> Vec<DistributionRow> {
         let mut recorded = self.cumulative().peekable();
-        let (mut steps, mut limit_us, mut count) = (Vec::<Step>::new(), 100, 0);
+        let (mut steps, mut limit_us, mut count) = (Vec::<DistributionRow>::new(), 100, 0);
         while recorded.peek().is_some() {
             let us = self.0.highest_equivalent(limit_us);
             while let Some(step) = recorded.next_if(|step| step.us <= us) {
@@ -92,15 +92,15 @@ impl Latencies {
     }
 
     /// Returns a step for each recorded value.
-    fn cumulative(&self) -> impl Iterator<Item = Step> {
+    fn cumulative(&self) -> impl Iterator<Item = DistributionRow> {
         self.0.iter_recorded().scan(0, |count, value| {
             *count += value.count_at_value();
             Some(self.step(value.value_iterated_to(), *count))
         })
     }
 
-    fn step(&self, us: u64, count: u64) -> Step {
-        Step { percent: 100.0 * count as f64 / self.0.len() as f64, us, count }
+    fn step(&self, us: u64, count: u64) -> DistributionRow {
+        DistributionRow { percent: 100.0 * count as f64 / self.0.len() as f64, us, count }
     }
 }
 

@@ -36,7 +36,7 @@ mod workers;
 mod benchmark;
 
 use error::Error;
-use options::Asked;
+use options::CliAction;
 use std::ffi::OsString;
 use std::io::ErrorKind;
 use std::process::ExitCode;
@@ -53,9 +53,9 @@ const CLOSED_OUTPUT: u8 = 141;
 /// Runs the benchmark. `args` do not contain the name of the program. The process must end after this call.
 pub fn run(args: Vec<OsString>) -> ExitCode {
     let result = options::parse(args).and_then(|asked| match asked {
-        Asked::Help => output::print(USAGE),
-        Asked::Version => output::print(VERSION),
-        Asked::Run(options) => benchmark::run(*options),
+        CliAction::Help => output::print(USAGE),
+        CliAction::Version => output::print(VERSION),
+        CliAction::Run(options) => benchmark::run(*options),
     });
     match result {
         Ok(()) => ExitCode::SUCCESS,

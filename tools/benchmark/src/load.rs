@@ -2,8 +2,8 @@
 
 use crate::error::Error;
 use crate::options::Options;
-use crate::pace::Pace;
-use crate::template::{Numbers, Template};
+use crate::pace::RateLimiter;
+use crate::template::{NumberSource, Template};
 use fastrand::Rng;
 use protocol::reply::write_command;
 use std::ops::Range;
@@ -22,7 +22,7 @@ pub(crate) struct Load {
     /// One copy of the request for each position in the pipeline.
     pub batch_bytes: Vec<u8>,
     pub setup: Setup,
-    pub pace: Option<Pace>,
+    pub pace: Option<RateLimiter>,
     seed: u64,
     issued: AtomicU64,
     finished: AtomicU64,
@@ -31,7 +31,7 @@ pub(crate) struct Load {
 
 /// The requests that have succeeded so far.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Tally {
+pub(crate) struct RequestTotals {
     pub requests: u64,
     pub latency_sum_us: u64,
 }
@@ -49,7 +49,7 @@ impl Load {
         Ok(Load {
             batch_bytes: template.request().repeat(options.pipeline),
             setup: Setup::of(&options),
-            pace: options.requests_per_s.map(|rate| Pace::new(rate, options.pipeline as u64)),
+            pace: options.requests_per_s.map(|rate| RateLimiter::new(rate, options.pipeline as u64)),
             options,
             template,
             seed,
@@ -76,11 +76,11 @@ impl Load {
     }
 
     /// Returns the values of `__rand_int__` for the batch that begins with request `number`.
-    pub(crate) fn numbers(&self, number: u64) -> Numbers {
+    pub(crate) fn numbers(&self, number: u64) -> NumberSource {
         if self.options.is_sequential {
-            Numbers::Sequential(number.wrapping_mul(self.template.numbers_per_request()))
+            NumberSource::Sequential(number.wrapping_mul(self.template.numbers_per_request()))
         } else {
-            Numbers::Random(self.rng(number))
+            NumberSource::Random(self.rng(number))
         }
     }
 
@@ -96,8 +96,8 @@ impl Load {
         self.latency_sum_us.fetch_add(requests.wrapping_mul(latency_us), Relaxed);
     }
 
-    pub(crate) fn tally(&self) -> Tally {
-        Tally { requests: self.finished.load(Relaxed), latency_sum_us: self.latency_sum_us.load(Relaxed) }
+    pub(crate) fn tally(&self) -> RequestTotals {
+        RequestTotals { requests: self.finished.load(Relaxed), latency_sum_us: self.latency_sum_us.load(Relaxed) }
     }
 }
 

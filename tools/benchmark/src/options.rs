@@ -21,7 +21,7 @@ const ENDLESS: u64 = u64::MAX / 2;
 const TIMEOUTS: Timeouts =
     Timeouts { connect: Some(Duration::from_secs(5)), io: Some(Duration::from_secs(15)) };
 
-pub(crate) enum Asked {
+pub(crate) enum CliAction {
     Help,
     Version,
     Run(Box<Options>),
@@ -115,7 +115,7 @@ impl Default for Options {
     }
 }
 
-pub(crate) fn parse(args: Vec<OsString>) -> Result<Asked, Error> {
+pub(crate) fn parse(args: Vec<OsString>) -> Result<CliAction, Error> {
     let mut args = Arguments { rest: args.into_iter(), option: String::new() };
     let mut options = Options::default();
     let mut server = ServerOptions::default();
@@ -128,8 +128,8 @@ pub(crate) fn parse(args: Vec<OsString>) -> Result<Asked, Error> {
         args.option = arg.to_string_lossy().into_owned();
         has_count |= arg == "-n";
         match arg.to_str().unwrap_or_default() {
-            "--help" => return Ok(Asked::Help),
-            "-v" | "--version" => return Ok(Asked::Version),
+            "--help" => return Ok(CliAction::Help),
+            "-v" | "--version" => return Ok(CliAction::Version),
             _ if server.take(&mut args)? || options.take(&mut args)? => {}
             _ => return Err(Error::InvalidOption(args.option)),
         }
@@ -141,7 +141,7 @@ pub(crate) fn parse(args: Vec<OsString>) -> Result<Asked, Error> {
         options = options.lasting(duration);
     }
     server.apply(&mut options)?;
-    Ok(Asked::Run(Box::new(options)))
+    Ok(CliAction::Run(Box::new(options)))
 }
 
 impl Options {
@@ -296,7 +296,7 @@ mod tests {
 
     fn options(line: &str) -> Box<Options> {
         match parse(line.split(' ').map(OsString::from).collect()) {
-            Ok(Asked::Run(options)) => options,
+            Ok(CliAction::Run(options)) => options,
             _ => panic!("{line} does not ask for a run"),
         }
     }

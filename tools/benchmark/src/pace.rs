@@ -8,18 +8,18 @@ use std::time::{Duration, Instant};
 /// some catching up is needed because threads cannot sleep for less than a millisecond.
 const CATCH_UP_NS: u64 = 10_000_000;
 
-pub(crate) struct Pace {
+pub(crate) struct RateLimiter {
     began: Instant,
     batch_ns: u64,
     /// When the next batch may be sent, relative to `began`.
     next_ns: AtomicU64,
 }
 
-impl Pace {
+impl RateLimiter {
     /// Requires: `requests_per_s` is not 0.
-    pub(crate) fn new(requests_per_s: u64, batch_len: u64) -> Pace {
+    pub(crate) fn new(requests_per_s: u64, batch_len: u64) -> RateLimiter {
         let batch_ns = batch_len.saturating_mul(1_000_000_000) / requests_per_s;
-        Pace { began: clock::now(), batch_ns, next_ns: AtomicU64::new(0) }
+        RateLimiter { began: clock::now(), batch_ns, next_ns: AtomicU64::new(0) }
     }
 
     /// Reserves the next send time if it is due, or returns how long to wait.
@@ -43,7 +43,7 @@ mod tests {
 
     #[test]
     fn turns_have_the_rate_and_no_burst_follows_a_pause() {
-        let pace = Pace::new(4000, 2);
+        let pace = RateLimiter::new(4000, 2);
         let turns = |ms: u64| (0..).take_while(|_| pace.take_turn_at(ms * 1_000_000).is_ok()).count();
         assert_eq!((0..=1000).map(turns).sum::<usize>(), 2001);
         assert_eq!(pace.take_turn_at(1_000_000_000), Err(Duration::from_micros(500)));

@@ -13,23 +13,23 @@ pub(crate) enum Failure {
 
 /// The requests of a batch that must be sent again.
 #[derive(PartialEq, Eq, Debug)]
-pub(crate) struct Refusal {
+pub(crate) struct RefusedRequests {
     pub requests: u64,
     /// The last of their error replies.
     pub text: Vec<u8>,
 }
 
 #[derive(Default)]
-pub(crate) struct Replies {
+pub(crate) struct ReplyCounter {
     skipper: ReplySkipper,
     /// The beginning of a line or a string whose end has not arrived.
     partial: Vec<u8>,
     awaited: u64,
     can_retry: bool,
-    refusal: Option<Refusal>,
+    refusal: Option<RefusedRequests>,
 }
 
-impl Replies {
+impl ReplyCounter {
     /// Begins to wait for `count` replies. Without `can_retry`, every error reply is a failure.
     pub(crate) fn expect(&mut self, count: u64, can_retry: bool) {
         (self.awaited, self.can_retry) = (count, can_retry);
@@ -39,7 +39,7 @@ impl Replies {
         self.awaited == 0
     }
 
-    pub(crate) fn take_refusal(&mut self) -> Option<Refusal> {
+    pub(crate) fn take_refusal(&mut self) -> Option<RefusedRequests> {
         self.refusal.take()
     }
 
@@ -78,7 +78,7 @@ impl Replies {
             return Err(Failure::Reply(text.to_vec()));
         }
         let requests = self.refusal.as_ref().map_or(0, |refusal| refusal.requests) + 1;
-        self.refusal = Some(Refusal { requests, text: text.to_vec() });
+        self.refusal = Some(RefusedRequests { requests, text: text.to_vec() });
         Ok(())
     }
 }
@@ -91,21 +91,21 @@ mod tests {
     fn replies_are_counted_in_pieces_of_any_size_and_pushes_are_not() {
         let bytes = b">2\r\n$10\r\ninvalidate\r\n_\r\n-MOVED 1 a:1\r\n*2\r\n-ERR inner\r\n:1\r\n-ASK 2 b:2\r\n$3\r\nabc\r\n";
         for size in 1..=bytes.len() {
-            let mut replies = Replies::default();
+            let mut replies = ReplyCounter::default();
             replies.expect(4, true);
             for piece in bytes.chunks(size) {
                 assert!(!replies.are_complete());
                 replies.feed(piece).unwrap();
             }
             assert!(replies.are_complete());
-            assert_eq!(replies.take_refusal(), Some(Refusal { requests: 2, text: "ASK 2 b:2".into() }));
+            assert_eq!(replies.take_refusal(), Some(RefusedRequests { requests: 2, text: "ASK 2 b:2".into() }));
         }
     }
 
     #[test]
     fn other_errors_are_failures() {
         for (text, can_retry) in [("OOM no memory", true), ("MOVED 1 a:1", false)] {
-            let mut replies = Replies::default();
+            let mut replies = ReplyCounter::default();
             replies.expect(1, can_retry);
             assert_eq!(replies.feed(format!("-{text}\r\n").as_bytes()), Err(Failure::Reply(text.into())));
         }

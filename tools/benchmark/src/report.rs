@@ -1,7 +1,7 @@
 //! Formats results like `redis-benchmark`.
 
-use crate::latency::{Latencies, Step};
-use crate::load::Tally;
+use crate::latency::{Latencies, DistributionRow};
+use crate::load::RequestTotals;
 use crate::options::{Format, Options};
 use crate::topology::Master;
 use std::fmt::{self, Display, Formatter};
@@ -87,9 +87,9 @@ impl Report<'_> {
     }
 }
 
-fn write_steps(f: &mut Formatter<'_>, heading: &str, steps: Vec<Step>) -> fmt::Result {
+fn write_steps(f: &mut Formatter<'_>, heading: &str, steps: Vec<DistributionRow>) -> fmt::Result {
     writeln!(f, "\n{heading}:")?;
-    steps.into_iter().try_for_each(|Step { percent, us, count }| {
+    steps.into_iter().try_for_each(|DistributionRow { percent, us, count }| {
         writeln!(f, "{percent:.3}% <= {:.3} milliseconds (cumulative count {count})", us as f64 / 1000.0)
     })
 }
@@ -105,7 +105,7 @@ fn summary_ms(latencies: &Latencies) -> [f64; 6] {
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Sample {
     pub elapsed: Duration,
-    pub tally: Tally,
+    pub tally: RequestTotals,
 }
 
 impl Sample {
@@ -183,7 +183,7 @@ Summary:
     fn progress_shows_the_last_interval_and_the_whole_test() {
         let sample = |ms, requests, latency_sum_us| Sample {
             elapsed: Duration::from_millis(ms),
-            tally: Tally { requests, latency_sum_us },
+            tally: RequestTotals { requests, latency_sum_us },
         };
         let line = progress("GET", sample(250, 100, 50_000), sample(500, 400, 80_000));
         assert_eq!(line, "GET: rps=1200.0 (overall: 800.0) avg_msec=0.100 (overall: 0.200)");

@@ -23,7 +23,7 @@ impl Test {
 }
 
 /// A built-in test.
-pub(crate) struct BuiltIn {
+pub(crate) struct BuiltInTest {
     title: &'static str,
     /// The names for `-t` that select it.
     names: &'static [&'static str],
@@ -47,14 +47,14 @@ const fn test(
     names: &'static [&'static str],
     command: &'static str,
     arguments: &'static str,
-) -> BuiltIn {
-    BuiltIn { title, names, request: Request::Command(command, arguments, 1) }
+) -> BuiltInTest {
+    BuiltInTest { title, names, request: Request::Command(command, arguments, 1) }
 }
 
 const LRANGE_NAMES: &[&str] = &["lrange", "lrange_100", "lrange_300", "lrange_500", "lrange_600"];
 
-const BUILT_IN: &[BuiltIn] = &[
-    BuiltIn { title: "PING_INLINE", names: &["ping", "ping_inline"], request: Request::Inline("PING\r\n") },
+const BUILT_IN: &[BuiltInTest] = &[
+    BuiltInTest { title: "PING_INLINE", names: &["ping", "ping_inline"], request: Request::Inline("PING\r\n") },
     test("PING_MBULK", &["ping", "ping_mbulk"], "PING", ""),
     test("SET", &["set"], "SET", "key:{tag}:__rand_int__ <value>"),
     test("GET", &["get"], "GET", "key:{tag}:__rand_int__"),
@@ -73,7 +73,7 @@ const BUILT_IN: &[BuiltIn] = &[
     test("LRANGE_300 (first 300 elements)", &["lrange", "lrange_300"], "LRANGE", "mylist:{tag} 0 299"),
     test("LRANGE_500 (first 500 elements)", &["lrange", "lrange_500"], "LRANGE", "mylist:{tag} 0 499"),
     test("LRANGE_600 (first 600 elements)", &["lrange", "lrange_600"], "LRANGE", "mylist:{tag} 0 599"),
-    BuiltIn {
+    BuiltInTest {
         title: "MSET (10 keys)",
         names: &["mset"],
         request: Request::Command("MSET", "key:{tag}:__rand_int__ <value>", 10),
@@ -82,7 +82,7 @@ const BUILT_IN: &[BuiltIn] = &[
 ];
 
 /// Returns the tests that have one of these names, in their fixed order, or all tests.
-pub(crate) fn select(names: Option<&[String]>) -> impl Iterator<Item = &'static BuiltIn> {
+pub(crate) fn select(names: Option<&[String]>) -> impl Iterator<Item = &'static BuiltInTest> {
     BUILT_IN
         .iter()
         .filter(move |test| names.is_none_or(|names| names.iter().any(|name| test.is_called(name))))
@@ -92,7 +92,7 @@ pub(crate) fn is_known(name: &str) -> bool {
     BUILT_IN.iter().any(|test| test.is_called(name))
 }
 
-impl BuiltIn {
+impl BuiltInTest {
     fn is_called(&self, name: &str) -> bool {
         self.names.iter().any(|own| own.eq_ignore_ascii_case(name))
     }

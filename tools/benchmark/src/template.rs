@@ -12,17 +12,17 @@ const TAG: &[u8] = b"{tag}";
 pub(crate) const MAX_KEYSPACE: u64 = 1_000_000_000_000;
 
 /// The values of `__rand_int__` in a batch.
-pub(crate) enum Numbers {
+pub(crate) enum NumberSource {
     Random(Rng),
     /// The next number, before it is reduced modulo the keyspace size.
     Sequential(u64),
 }
 
-impl Numbers {
+impl NumberSource {
     fn next_below(&mut self, end: u64) -> u64 {
         match self {
-            Numbers::Random(rng) => rng.u64(..end),
-            Numbers::Sequential(next) => std::mem::replace(next, next.wrapping_add(1)) % end,
+            NumberSource::Random(rng) => rng.u64(..end),
+            NumberSource::Sequential(next) => std::mem::replace(next, next.wrapping_add(1)) % end,
         }
     }
 }
@@ -63,7 +63,7 @@ impl Template {
     }
 
     /// Writes new numbers and `tag` into `batch`, which consists of copies of the request.
-    pub(crate) fn fill(&self, batch: &mut [u8], mut numbers: Numbers, tag: Tag) {
+    pub(crate) fn fill(&self, batch: &mut [u8], mut numbers: NumberSource, tag: Tag) {
         for request in batch.chunks_exact_mut(self.request.len()) {
             for &at in &self.numbers {
                 write_digits(&mut request[at..at + RANDOM.len()], numbers.next_below(self.keyspace));
@@ -90,7 +90,7 @@ mod tests {
         let mut batch = request.repeat(2).into_bytes();
         Template::new(request.into(), keyspace, is_cluster).fill(
             &mut batch,
-            Numbers::Random(Rng::with_seed(1)),
+            NumberSource::Random(Rng::with_seed(1)),
             *b"Qi}",
         );
         String::from_utf8(batch).unwrap()

@@ -35,7 +35,7 @@ impl Topology {
     /// Asks a node for the masters of its cluster. Also returns the names of those without slots, which are not used.
     pub(crate) fn of_cluster(entry: &Endpoint, auth: &Auth) -> Result<(Topology, Vec<String>), Error> {
         let (empty, listed): (Vec<_>, Vec<_>) =
-            list_masters(entry, auth)?.into_iter().partition(Listed::is_empty);
+            list_masters(entry, auth)?.into_iter().partition(ListedMaster::is_empty);
         let masters = visit(listed, &[], auth)?;
         Ok((Topology::new(masters), empty.iter().map(|master| name(&master.endpoint)).collect()))
     }
@@ -71,11 +71,11 @@ impl Topology {
 }
 
 /// Builds the list of masters, connecting to those that are not already `known`.
-fn visit(listed: Vec<Listed>, known: &[Master], auth: &Auth) -> Result<Vec<Master>, Error> {
+fn visit(listed: Vec<ListedMaster>, known: &[Master], auth: &Auth) -> Result<Vec<Master>, Error> {
     if listed.is_empty() {
         return Err(Error::NoMasters);
     }
-    let master = |Listed { id, endpoint, slots }| {
+    let master = |ListedMaster { id, endpoint, slots }| {
         let node = match known.iter().find(|old| old.id == id) {
             Some(old) => old.node.clone(),
             None => Arc::new(Node::visit(&endpoint, auth)?),
@@ -87,19 +87,19 @@ fn visit(listed: Vec<Listed>, known: &[Master], auth: &Auth) -> Result<Vec<Maste
 
 /// A master's line of CLUSTER NODES.
 #[derive(PartialEq, Debug)]
-struct Listed {
+struct ListedMaster {
     id: String,
     endpoint: Endpoint,
     slots: Vec<Slot>,
 }
 
-impl Listed {
+impl ListedMaster {
     fn is_empty(&self) -> bool {
         self.slots.is_empty()
     }
 }
 
-fn list_masters(node: &Endpoint, auth: &Auth) -> Result<Vec<Listed>, Error> {
+fn list_masters(node: &Endpoint, auth: &Auth) -> Result<Vec<ListedMaster>, Error> {
     let failed = |reason| Error::Cluster(node.clone(), reason);
     let reply =
         node::log_in(node, auth)?.call(&["CLUSTER", "NODES"]).map_err(|error| failed(error.to_string()))?;
@@ -110,7 +110,7 @@ fn list_masters(node: &Endpoint, auth: &Auth) -> Result<Vec<Listed>, Error> {
 }
 
 /// Returns the masters in the CLUSTER NODES of the node `from`, in the order of their lines.
-fn parse_masters(text: &str, from: &Endpoint) -> Option<Vec<Listed>> {
+fn parse_masters(text: &str, from: &Endpoint) -> Option<Vec<ListedMaster>> {
     // A missing host stays empty, because `from` can be a Unix socket.
     let mut nodes = View::parse(text, &Address::default())?.nodes;
     nodes.retain(|node| node.is_master());
@@ -125,7 +125,7 @@ fn parse_masters(text: &str, from: &Endpoint) -> Option<Vec<Listed>> {
         let is_from = node.is("myself")
             && (host.is_empty() || matches!(from, Endpoint::Tcp(given) if given.host == *host));
         let slots = node.each_slot().filter_map(Slot::new).collect();
-        Listed {
+        ListedMaster {
             endpoint: if is_from { from.clone() } else { Endpoint::Tcp(node.address) },
             id: node.id,
             slots,
@@ -146,8 +146,8 @@ mod tests {
                     b\x1b ::1:7001@17001,name,shard-id=x master,fail? - 0 0 2 connected\n";
         let slots = [0, 1, 5].map(|number| Slot::new(number).unwrap()).to_vec();
         let expected = vec![
-            Listed { id: "a".into(), endpoint: from.clone(), slots },
-            Listed { id: r"b\x1b".into(), endpoint: Endpoint::Tcp(Address::new("::1", 7001)), slots: vec![] },
+            ListedMaster { id: "a".into(), endpoint: from.clone(), slots },
+            ListedMaster { id: r"b\x1b".into(), endpoint: Endpoint::Tcp(Address::new("::1", 7001)), slots: vec![] },
         ];
         assert_eq!(parse_masters(text, &from), Some(expected));
         for slots in ["16384", "x", "0-16383 0"] {

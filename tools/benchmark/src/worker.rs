@@ -4,7 +4,7 @@
 //! clients' latency.
 
 use crate::clock;
-use crate::connection::{Answer, Connection, Progress};
+use crate::connection::{BatchResult, Connection, ReadyReason};
 use crate::error::Error;
 use crate::latency::Latencies;
 use crate::load::{Batch, Load};
@@ -19,9 +19,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const READ_BYTES: usize = 64 << 10;
-const EVENTS_PER_TURN: usize = 1024;
+const EVENTS_PER_POLL: usize = 1024;
 /// The number of connections that a thread opens at a time. More could overflow the server's backlog.
-const OPENED_AT_ONCE: usize = 64;
+const CONCURRENT_CONNECTS: usize = 64;
 /// The delay before retrying while the cluster is down.
 const CLUSTER_DOWN_PAUSE: Duration = Duration::from_secs(1);
 /// The delay that lets a migration progress when all of a thread's requests are refused.
@@ -32,7 +32,7 @@ const DELAY_MAX: Duration = Duration::from_millis(20);
 
 /// The clients of a thread: those with the numbers `first`, `first + step` and so on.
 #[derive(Clone, Copy)]
-pub(crate) struct Share {
+pub(crate) struct ClientShare {
     pub first: usize,
     pub step: usize,
 }
@@ -42,7 +42,7 @@ pub(crate) struct Worker<'a> {
     topology: &'a Topology,
     /// The masters as of the start of this loop iteration.
     masters: Masters,
-    share: Share,
+    share: ClientShare,
     poll: Poll,
     events: Events,
     read_buffer: Vec<u8>,
@@ -65,14 +65,14 @@ pub(crate) struct Worker<'a> {
 }
 
 impl<'a> Worker<'a> {
-    pub(crate) fn new(load: &'a Load, topology: &'a Topology, share: Share) -> Result<Worker<'a>, Error> {
+    pub(crate) fn new(load: &'a Load, topology: &'a Topology, share: ClientShare) -> Result<Worker<'a>, Error> {
         Ok(Worker {
             load,
             topology,
             masters: topology.masters(),
             share,
             poll: Poll::new().map_err(Error::System)?,
-            events: Events::with_capacity(EVENTS_PER_TURN),
+            events: Events::with_capacity(EVENTS_PER_POLL),
             read_buffer: vec![0; READ_BYTES],
             connections: Vec::new(),
             ready: Vec::new(),
@@ -90,7 +90,7 @@ impl<'a> Worker<'a> {
     pub(crate) fn connect(&mut self) -> Result<usize, Error> {
         let count = (self.load.options.clients - self.share.first).div_ceil(self.share.step);
         while self.ready.len() < count {
-            while self.connections.len() < count.min(self.ready.len() + OPENED_AT_ONCE) {
+            while self.connections.len() < count.min(self.ready.len() + CONCURRENT_CONNECTS) {
                 self.connections.push(self.open(self.connections.len())?);
             }
             self.receive()?;
@@ -185,8 +185,8 @@ impl<'a> Worker<'a> {
             let Token(index) = event.token();
             match self.connections[index].handle(event, &mut self.read_buffer)? {
                 None => {}
-                Some(Progress::Opened) => self.ready.push(index),
-                Some(Progress::Answered(answer)) => {
+                Some(ReadyReason::Opened) => self.ready.push(index),
+                Some(ReadyReason::Answered(answer)) => {
                     self.count(index, answer);
                     if self.load.options.keep_alive {
                         self.ready.push(index);
@@ -203,7 +203,7 @@ impl<'a> Worker<'a> {
     }
 
     /// Counts the requests of a batch that have succeeded, and keeps the others for another try.
-    fn count(&mut self, index: usize, Answer { mut batch, latency_us, refusal }: Answer) {
+    fn count(&mut self, index: usize, BatchResult { mut batch, latency_us, refusal }: BatchResult) {
         self.in_flight -= 1;
         if let Some(refusal) = refusal {
             self.retries.push(batch.end - refusal.requests..batch.end);

@@ -8,7 +8,7 @@ use crate::latency::Latencies;
 use crate::load::Load;
 use crate::report::{Measurement, Sample};
 use crate::topology::Topology;
-use crate::worker::{Share, Worker};
+use crate::worker::{ClientShare, Worker};
 use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
@@ -46,7 +46,7 @@ impl Workers {
             let sender = sender.clone();
             let (start, started) = mpsc::channel();
             let body = move || {
-                let worker = Worker::new(&load, &topology, Share { first, step: count });
+                let worker = Worker::new(&load, &topology, ClientShare { first, step: count });
                 let result = worker.and_then(|worker| work(worker, load.options.is_idle, &sender, &started));
                 // This fails if the main thread has ended the test.
                 let _ = sender.send(result);
