@@ -23,7 +23,7 @@ const SLOW: Duration = Duration::from_millis(500);
 
 /// Why the user has left the prompt.
 #[derive(PartialEq)]
-pub(crate) enum Leave {
+pub(crate) enum ExitReason {
     Quit,
     /// The script of `--eval` is to be debugged again.
     Restart,
@@ -52,11 +52,11 @@ impl<'a, 'b> Repl<'a, 'b> {
 
     pub(crate) fn connect(&mut self) -> Result {
         let connected = self.session.connect();
-        self.survive(connected)
+        self.report_if_recoverable(connected)
     }
 
     /// Runs commands until the user leaves. Without a terminal, fails at the end if the server was out of reach.
-    pub(crate) fn run(&mut self) -> Result<Leave> {
+    pub(crate) fn run(&mut self) -> Result<ExitReason> {
         let leave = loop {
             if self.session.link.state.is_subscribed() {
                 self.session.print_messages_until_input(self.input.has_pending())?;
@@ -74,23 +74,23 @@ impl<'a, 'b> Repl<'a, 'b> {
                 None if self.input.is_terminal() && self.session.link.state.is_subscribed() => {
                     self.connect()?
                 }
-                None => break Leave::Quit,
+                None => break ExitReason::Quit,
             }
         };
         let has_failed = self.has_lost_command || self.last_failure.is_some();
         if has_failed && !self.input.is_terminal() { Err(Error::Exit(1)) } else { Ok(leave) }
     }
 
-    fn run_line(&mut self, line: &[u8]) -> Result<Option<Leave>> {
+    fn run_line(&mut self, line: &[u8]) -> Result<Option<ExitReason>> {
         let Some(words) = self.split(line) else {
             self.session.console.println("Invalid argument(s)")?;
             return Ok(None);
         };
         match &words[..] {
             [] => {}
-            [name, ..] if is_any(name, &["quit", "exit"]) => return Ok(Some(Leave::Quit)),
+            [name, ..] if is_any(name, &["quit", "exit"]) => return Ok(Some(ExitReason::Quit)),
             [name, ..] if name.starts_with(b":") => self.set_preference(&words, "")?,
-            [name, ..] if is_any(name, &["restart"]) && self.can_restart => return Ok(Some(Leave::Restart)),
+            [name, ..] if is_any(name, &["restart"]) && self.can_restart => return Ok(Some(ExitReason::Restart)),
             [name, ..] if is_any(name, &["restart"]) => {
                 self.session.console.println("Use 'restart' only in Lua debugging mode.")?
             }
@@ -135,7 +135,7 @@ impl<'a, 'b> Repl<'a, 'b> {
             return result;
         }
         self.has_lost_command |= result.is_err();
-        self.survive(result)?;
+        self.report_if_recoverable(result)?;
         let elapsed = clock::now() - start;
         if elapsed >= SLOW && self.session.style().format == Format::Standard && !self.session.is_debugging()
         {
@@ -145,7 +145,7 @@ impl<'a, 'b> Repl<'a, 'b> {
     }
 
     /// Prints a failure after which the next command can connect again. Returns any other failure.
-    fn survive(&mut self, result: Result) -> Result {
+    fn report_if_recoverable(&mut self, result: Result) -> Result {
         let is_terminal = self.input.is_terminal();
         match result {
             Ok(()) => self.last_failure = None,

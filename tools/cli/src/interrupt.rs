@@ -27,7 +27,7 @@ impl StopRequest {
     }
 }
 
-/// The Ctrl-C handler for interactive mode. It exits with code 1 unless a [`Caught`] exists.
+/// The Ctrl-C handler for interactive mode. It exits with code 1 unless a [`InterruptGuard`] exists.
 pub(crate) struct Interrupt {
     ends_program: Arc<AtomicBool>,
     /// Receives a byte for each Ctrl-C.
@@ -47,22 +47,22 @@ impl Interrupt {
         install().map_err(Error::local(CONTEXT))
     }
 
-    pub(crate) fn catch(&self) -> Caught<'_> {
+    pub(crate) fn catch(&self) -> InterruptGuard<'_> {
         self.ends_program.store(false, Ordering::SeqCst);
-        Caught(self)
+        InterruptGuard(self)
     }
 }
 
 /// While this exists, Ctrl-C makes its file descriptor readable.
-pub(crate) struct Caught<'a>(&'a Interrupt);
+pub(crate) struct InterruptGuard<'a>(&'a Interrupt);
 
-impl AsFd for Caught<'_> {
+impl AsFd for InterruptGuard<'_> {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.0.signals.as_fd()
     }
 }
 
-impl Drop for Caught<'_> {
+impl Drop for InterruptGuard<'_> {
     fn drop(&mut self) {
         self.0.ends_program.store(true, Ordering::SeqCst);
         while (&self.0.signals).read(&mut [0; 16]).is_ok_and(|len| len > 0) {}

@@ -9,7 +9,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-pub(crate) use parse::{Parsed, parse};
+pub(crate) use parse::{CliAction, parse};
 
 /// The `redis-cli` help text. The help, man page and completions of `balas cli` are generated from it.
 pub const USAGE: &str = include_str!("options/usage.txt");
@@ -33,7 +33,7 @@ pub(crate) struct Options {
     pub shows_pushes: bool,
     pub is_verbose: bool,
     pub script: Option<PathBuf>,
-    pub debugging: Option<Debugging>,
+    pub debugging: Option<DebugMode>,
     pub scan: ScanOptions,
     pub pipe_timeout: Option<Duration>,
     pub is_monochrome: bool,
@@ -114,7 +114,7 @@ pub(crate) enum StdinArgument {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Debugging {
+pub(crate) enum DebugMode {
     /// The server undoes the changes of the script.
     Isolated,
     /// The server blocks, and keeps the changes.

@@ -2,11 +2,11 @@
 
 use crate::docs::{self, Builtin};
 use crate::error::{Error, Result};
-use crate::interactive::{Leave, Repl, ask_password};
+use crate::interactive::{ExitReason, Repl, ask_password};
 use crate::link::{self, Link};
-use crate::modes::big_keys::{self, Measure};
+use crate::modes::big_keys::{self, SizeMetric};
 use crate::modes::{hot_keys, key_stats, latency, lru, pipe, replication, scan, stat};
-use crate::options::{self, ClusterCommand, Mode, Options, Parsed, StdinArgument};
+use crate::options::{self, ClusterCommand, Mode, Options, CliAction, StdinArgument};
 use crate::output::Console;
 use crate::session::Session;
 use crate::words;
@@ -28,14 +28,14 @@ quit      leaves the debugger
 /// Runs the client. `args` do not contain the name of the program.
 pub fn run(args: Vec<OsString>, builtin: Builtin) -> ExitCode {
     let parsed = options::parse(args);
-    let mut console = Console::new(matches!(&parsed, Ok(Parsed::Run(options)) if options.is_raw));
+    let mut console = Console::new(matches!(&parsed, Ok(CliAction::Run(options)) if options.is_raw));
     let success = |()| ExitCode::SUCCESS;
     let result = match parsed {
-        Ok(Parsed::Run(options)) => start(&mut console, *options, builtin),
-        Ok(Parsed::Help) => {
+        Ok(CliAction::Run(options)) => start(&mut console, *options, builtin),
+        Ok(CliAction::Help) => {
             console.print(format!("{}\n\n{}", builtin.version(), options::USAGE)).map(success)
         }
-        Ok(Parsed::Version) => console.println(builtin.version()).map(success),
+        Ok(CliAction::Version) => console.println(builtin.version()).map(success),
         Err(error) => {
             console.warn(error.to_string());
             return ExitCode::FAILURE;
@@ -106,8 +106,8 @@ fn run_mode(console: &mut Console, options: &Options, builtin: Builtin) -> Resul
             replication::save(link.connection()?, console, path, *only_functions)
         }
         Mode::Pipe => pipe::run(link.connection()?, console, options.pipe_timeout),
-        Mode::BigKeys => big_keys::run(link.connection()?, console, options, Measure::Length),
-        Mode::MemKeys => big_keys::run(link.connection()?, console, options, Measure::Memory),
+        Mode::BigKeys => big_keys::run(link.connection()?, console, options, SizeMetric::Length),
+        Mode::MemKeys => big_keys::run(link.connection()?, console, options, SizeMetric::Memory),
         Mode::KeyStats => key_stats::run(link.connection()?, console, options),
         Mode::HotKeys => hot_keys::run(link.connection()?, console, options),
         Mode::Stat => stat::run(&mut link, console, options.interval),
@@ -180,7 +180,7 @@ fn run_script(session: &mut Session<'_>, options: &Options, path: &Path) -> Resu
         return Ok(());
     }
     let mut repl = Repl::new(session, true)?;
-    while repl.run()? == Leave::Restart {
+    while repl.run()? == ExitReason::Restart {
         repl.session.connect()?;
         repl.session.console.println("")?;
         start(repl.session)?;

@@ -15,7 +15,7 @@ use std::io;
 use std::rc::Rc;
 
 pub(super) struct LineEditor {
-    editor: Editor<Assistant, MemHistory>,
+    editor: Editor<EditorHelper, MemHistory>,
     file: Option<HistoryFile>,
 }
 
@@ -24,7 +24,7 @@ impl LineEditor {
         // Without bracketed paste, each pasted line is a command of its own.
         let config =
             Config::builder().bracketed_paste(false).max_history_size(LINES_MAX).map_err(io::Error::other)?;
-        let mut editor = new_editor(config.build(), Assistant::default())?;
+        let mut editor = new_editor(config.build(), EditorHelper::default())?;
         let file = dotfile("HISTFILE", ".rediscli_history").map(HistoryFile);
         for line in file.iter().flat_map(HistoryFile::load) {
             editor.add_history_entry(line).map_err(io::Error::other)?;
@@ -65,17 +65,17 @@ impl LineEditor {
 /// Reads a line, and shows a star for each character.
 pub(super) fn read_masked(prompt: &str) -> io::Result<Option<String>> {
     let config = Config::builder().bracketed_paste(false).color_mode(ColorMode::Forced).build();
-    read(&mut new_editor(config, Assistant { masks_line: true, ..Assistant::default() })?, prompt)
+    read(&mut new_editor(config, EditorHelper { masks_line: true, ..EditorHelper::default() })?, prompt)
 }
 
-fn new_editor(config: Config, assistant: Assistant) -> io::Result<Editor<Assistant, MemHistory>> {
+fn new_editor(config: Config, assistant: EditorHelper) -> io::Result<Editor<EditorHelper, MemHistory>> {
     let history = MemHistory::with_config(&config);
     let mut editor = Editor::with_history(config, history).map_err(io::Error::other)?;
     editor.set_helper(Some(assistant));
     Ok(editor)
 }
 
-fn read(editor: &mut Editor<Assistant, MemHistory>, prompt: &str) -> io::Result<Option<String>> {
+fn read(editor: &mut Editor<EditorHelper, MemHistory>, prompt: &str) -> io::Result<Option<String>> {
     loop {
         match editor.readline(prompt) {
             Ok(line) => return Ok(Some(line)),
@@ -88,16 +88,16 @@ fn read(editor: &mut Editor<Assistant, MemHistory>, prompt: &str) -> io::Result<
 }
 
 #[derive(Default)]
-struct Assistant {
+struct EditorHelper {
     docs: Option<Rc<Docs>>,
     hides_hints: bool,
     masks_line: bool,
 }
 
 /// A display-only hint, which cannot be accepted as a completion.
-struct Syntax(String);
+struct SyntaxHint(String);
 
-impl Hint for Syntax {
+impl Hint for SyntaxHint {
     fn display(&self) -> &str {
         &self.0
     }
@@ -107,13 +107,13 @@ impl Hint for Syntax {
     }
 }
 
-impl Hinter for Assistant {
-    type Hint = Syntax;
+impl Hinter for EditorHelper {
+    type Hint = SyntaxHint;
 
-    fn hint(&self, line: &str, _: usize, _: &Context<'_>) -> Option<Syntax> {
+    fn hint(&self, line: &str, _: usize, _: &Context<'_>) -> Option<SyntaxHint> {
         let docs = self.docs.as_ref().filter(|_| !self.hides_hints)?;
         let hint = shortened(docs.hint(line.as_bytes()).filter(|hint| !hint.is_empty())?);
-        Some(Syntax(if line.ends_with(' ') { hint } else { format!(" {hint}") }))
+        Some(SyntaxHint(if line.ends_with(' ') { hint } else { format!(" {hint}") }))
     }
 }
 
@@ -126,7 +126,7 @@ fn shortened(hint: String) -> String {
     }
 }
 
-impl Completer for Assistant {
+impl Completer for EditorHelper {
     type Candidate = String;
 
     fn complete(
@@ -139,7 +139,7 @@ impl Completer for Assistant {
     }
 }
 
-impl Highlighter for Assistant {
+impl Highlighter for EditorHelper {
     fn highlight<'l>(&self, line: &'l str, _: usize) -> Cow<'l, str> {
         if self.masks_line { "*".repeat(line.chars().count()).into() } else { line.into() }
     }
@@ -153,9 +153,9 @@ impl Highlighter for Assistant {
     }
 }
 
-impl Validator for Assistant {}
+impl Validator for EditorHelper {}
 
-impl Helper for Assistant {}
+impl Helper for EditorHelper {}
 
 #[cfg(test)]
 mod tests {

@@ -23,7 +23,7 @@ const MODULE_TYPES: [(&str, &str, &str); 2] =
     [("MBbloom--", "BF.CARD", "items"), ("ReJSON-RL", "MEMORY USAGE", "bytes")];
 
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Measure {
+pub(crate) enum SizeMetric {
     Length,
     Memory,
 }
@@ -40,7 +40,7 @@ pub(crate) struct TypeTotals {
 }
 
 pub(crate) struct Totals {
-    measure: Measure,
+    measure: SizeMetric,
     /// The options of MEMORY USAGE.
     memory_options: Vec<String>,
     pub types: Vec<TypeTotals>,
@@ -51,7 +51,7 @@ pub(crate) fn run(
     connection: &mut Connection,
     console: &mut Console,
     options: &Options,
-    measure: Measure,
+    measure: SizeMetric,
 ) -> Result {
     let mut search = KeySearch::start(connection, console, options, "biggest")?;
     let mut totals = Totals::new(measure, options.scan.memory_samples);
@@ -77,7 +77,7 @@ pub(crate) fn run(
 }
 
 impl Totals {
-    pub(crate) fn new(measure: Measure, samples: Option<i64>) -> Totals {
+    pub(crate) fn new(measure: SizeMetric, samples: Option<i64>) -> Totals {
         let memory_options =
             samples.iter().flat_map(|count| ["SAMPLES".to_owned(), count.to_string()]).collect();
         let mut totals = Totals { measure, memory_options, types: Vec::new(), name_bytes: 0 };
@@ -90,7 +90,7 @@ impl Totals {
     /// Returns the index of the new type.
     fn add_type(&mut self, name: String, command: Option<&'static str>, unit: &'static str) -> usize {
         let (command, unit) =
-            if self.measure == Measure::Memory { (Some("MEMORY USAGE"), "bytes") } else { (command, unit) };
+            if self.measure == SizeMetric::Memory { (Some("MEMORY USAGE"), "bytes") } else { (command, unit) };
         self.types.push(TypeTotals { name, command, unit, keys: 0, total_size: 0, biggest: None });
         self.types.len() - 1
     }
@@ -128,7 +128,7 @@ impl Totals {
     }
 
     pub(crate) fn request_size(&self, connection: &mut Connection, key: &[u8], index: usize) {
-        if self.measure == Measure::Memory {
+        if self.measure == SizeMetric::Memory {
             let options = self.memory_options.iter().map(String::as_bytes);
             connection.queue(&[&b"MEMORY"[..], b"USAGE", key].into_iter().chain(options).collect::<Vec<_>>());
         } else if let Some(command) = self.types[index].command {

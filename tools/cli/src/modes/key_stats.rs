@@ -1,6 +1,6 @@
 //! `--keystats`: the memory and the length of all keys, in the tables of redis-cli 8.
 
-use super::big_keys::{Measure, Totals, TypeTotals};
+use super::big_keys::{SizeMetric, Totals, TypeTotals};
 use super::scan::{self, Scan, ratio};
 use super::stat::human_bytes as bytes;
 use crate::error::Result;
@@ -72,8 +72,8 @@ pub(crate) fn run(connection: &mut Connection, console: &mut Console, options: &
 impl Stats {
     fn new(options: &Options) -> Stats {
         Stats {
-            memory: Totals::new(Measure::Memory, options.scan.memory_samples),
-            lengths: Totals::new(Measure::Length, None),
+            memory: Totals::new(SizeMetric::Memory, options.scan.memory_samples),
+            lengths: Totals::new(SizeMetric::Length, None),
             keys: 0,
             largest: BinaryHeap::new(),
             largest_max: options.scan.largest_keys,

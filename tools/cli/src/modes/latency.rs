@@ -44,14 +44,14 @@ const LINES_PER_LEGEND: usize = 20;
 
 /// PING latency statistics for one period.
 #[derive(Default)]
-struct Times {
+struct LatencyStats {
     min: Option<Duration>,
     max: Duration,
     total: Duration,
     count: u64,
 }
 
-impl Times {
+impl LatencyStats {
     fn add(&mut self, time: Duration) {
         self.min = Some(self.min.map_or(time, |min| min.min(time)));
         self.max = self.max.max(time);
@@ -84,7 +84,7 @@ impl Times {
 pub(crate) fn summary(link: &mut Link, console: &mut Console, options: &Options) -> Result {
     let format = options.style.format;
     let start = clock::now();
-    let mut times = Times::default();
+    let mut times = LatencyStats::default();
     loop {
         times.add(sample(link, console, "PING")?.1);
         if format == Format::Standard {
@@ -98,14 +98,14 @@ pub(crate) fn summary(link: &mut Link, console: &mut Console, options: &Options)
 
 pub(crate) fn history(link: &mut Link, console: &mut Console, options: &Options) -> Result {
     let mut start = clock::now();
-    let mut times = Times::default();
+    let mut times = LatencyStats::default();
     loop {
         times.add(sample(link, console, "PING")?.1);
         times.print(console, options.style.format)?;
         let elapsed = clock::now() - start;
         if elapsed > options.interval.unwrap_or(HISTORY_PERIOD) {
             console.println(format!(" -- {:.2} seconds range", elapsed.as_secs_f64()))?;
-            (start, times) = (clock::now(), Times::default());
+            (start, times) = (clock::now(), LatencyStats::default());
         }
         pause(console)?;
     }

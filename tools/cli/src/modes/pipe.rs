@@ -21,7 +21,7 @@ pub(crate) fn run(connection: &mut Connection, console: &mut Console, timeout: O
     connection.socket().set_nonblocking(true).map_err(ClientError::Lost)?;
     let marker: String = std::iter::repeat_with(fastrand::alphanumeric).take(MARKER_LEN).collect();
     let mut input = Input { chunk: vec![0; CHUNK_LEN], unsent: 0..0, has_ended: false };
-    let mut tally = Tally::new(&marker);
+    let mut tally = ReplyCounter::new(&marker);
     let mut last_progress = clock::now();
     loop {
         let sent = input.send(connection);
@@ -113,7 +113,7 @@ impl Input {
     }
 }
 
-struct Tally {
+struct ReplyCounter {
     skipper: ReplySkipper,
     last_reply: Vec<u8>,
     is_complete: bool,
@@ -121,10 +121,10 @@ struct Tally {
     errors: u64,
 }
 
-impl Tally {
-    fn new(marker: &str) -> Tally {
+impl ReplyCounter {
+    fn new(marker: &str) -> ReplyCounter {
         let last_reply = format!("${MARKER_LEN}\r\n{marker}\r\n").into_bytes();
-        Tally { skipper: ReplySkipper::default(), last_reply, is_complete: false, replies: 0, errors: 0 }
+        ReplyCounter { skipper: ReplySkipper::default(), last_reply, is_complete: false, replies: 0, errors: 0 }
     }
 
     /// Counts the replies that have arrived, and prints the errors. Returns whether anything has arrived.

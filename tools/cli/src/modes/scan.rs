@@ -36,7 +36,7 @@ pub(crate) fn run(connection: &mut Connection, console: &mut Console, options: &
 ///  Due ──request──▶ Requested ──reply──▶ Due, or Complete at cursor 0
 /// ```
 #[derive(PartialEq)]
-enum Step {
+enum ScanState {
     Due,
     Requested,
     Complete,
@@ -45,7 +45,7 @@ enum Step {
 pub(crate) struct Scan {
     /// The next SCAN. Its second word is the cursor.
     command: Vec<Vec<u8>>,
-    step: Step,
+    step: ScanState,
     stop: StopRequest,
     pages: u64,
     interval: Option<Duration>,
@@ -61,7 +61,7 @@ impl Scan {
         }
         command.extend(["COUNT".into(), options.scan.count.to_string().into()]);
         let stop = StopRequest::install()?;
-        Ok(Scan { command, step: Step::Due, stop, pages: 0, interval: options.interval, pages_per_pause })
+        Ok(Scan { command, step: ScanState::Due, stop, pages: 0, interval: options.interval, pages_per_pause })
     }
 
     pub(crate) fn is_stopped(&self) -> bool {
@@ -70,23 +70,23 @@ impl Scan {
 
     /// Returns the cursor after the last page, unless the walk is complete.
     pub(crate) fn cursor(&self) -> Option<String> {
-        (self.step != Step::Complete).then(|| String::from_utf8_lossy(&self.command[1]).into_owned())
+        (self.step != ScanState::Complete).then(|| String::from_utf8_lossy(&self.command[1]).into_owned())
     }
 
     /// Queues the next SCAN, so that it needs no round trip of its own. Requires: the caller queues nothing after it
     /// before it calls [`Scan::next_page`].
     pub(crate) fn request_ahead(&mut self, connection: &mut Connection) {
-        if self.step == Step::Due && self.interval.is_none() {
+        if self.step == ScanState::Due && self.interval.is_none() {
             connection.queue(&self.command);
-            self.step = Step::Requested;
+            self.step = ScanState::Requested;
         }
     }
 
     pub(crate) fn next_page(&mut self, connection: &mut Connection) -> Result<Option<Vec<Vec<u8>>>> {
-        if self.step == Step::Complete || self.is_stopped() {
+        if self.step == ScanState::Complete || self.is_stopped() {
             return Ok(None);
         }
-        if self.step == Step::Due {
+        if self.step == ScanState::Due {
             if let Some(interval) =
                 self.interval.filter(|_| self.pages > 0 && self.pages.is_multiple_of(self.pages_per_pause))
             {
@@ -102,7 +102,7 @@ impl Scan {
         let Ok([Value::Bulk(cursor), Value::Array(keys)]) = <[Value; 2]>::try_from(reply.into_items()) else {
             return Err(Error::Unexpected("SCAN"));
         };
-        self.step = if cursor == b"0" { Step::Complete } else { Step::Due };
+        self.step = if cursor == b"0" { ScanState::Complete } else { ScanState::Due };
         self.command[1] = cursor;
         self.pages += 1;
         let name = |key| if let Value::Bulk(name) = key { Ok(name) } else { Err(Error::Unexpected("SCAN")) };

@@ -1,6 +1,6 @@
 //! Parses the command line like redis-cli: options are whole words, and the first other word starts the command.
 
-use super::{ClusterCommand, Debugging, Mode, Options, Protocol, StdinArgument, variable};
+use super::{ClusterCommand, DebugMode, Mode, Options, Protocol, StdinArgument, variable};
 use crate::output::Format;
 use crate::words::{self, leading_number};
 use client::{Access, InvalidVariable, IpFamily, UriError};
@@ -29,7 +29,7 @@ const CLUSTER_SETTINGS: &[&str] = &[
     "timeout", "to",
 ];
 
-pub(crate) enum Parsed {
+pub(crate) enum CliAction {
     Run(Box<Options>),
     Help,
     Version,
@@ -68,7 +68,7 @@ pub(crate) enum UsageError {
 
 type Result<T> = std::result::Result<T, UsageError>;
 
-pub(crate) fn parse(args: Vec<OsString>) -> Result<Parsed> {
+pub(crate) fn parse(args: Vec<OsString>) -> Result<CliAction> {
     let rest = args.into_iter().map(OsString::into_vec).collect();
     let mut parser = Parser { args: Args { rest, option: String::new() }, ..Parser::default() };
     loop {
@@ -82,9 +82,9 @@ pub(crate) fn parse(args: Vec<OsString>) -> Result<Parsed> {
         }
         let Some(option) = parser.args.next_option() else { return parser.finish() };
         match option.as_str() {
-            "--help" => return Ok(Parsed::Help),
-            "-h" if parser.args.rest.is_empty() => return Ok(Parsed::Help),
-            "-v" | "--version" => return Ok(Parsed::Version),
+            "--help" => return Ok(CliAction::Help),
+            "-h" if parser.args.rest.is_empty() => return Ok(CliAction::Help),
+            "-v" | "--version" => return Ok(CliAction::Version),
             option => parser.take(option)?,
         }
     }
@@ -223,8 +223,8 @@ impl Parser {
             "-X" => options.stdin_argument = Some(StdinArgument::Tagged(args.bytes()?)),
             "--quoted-input" => options.words_are_quoted = true,
             "--eval" => options.script = Some(args.path()?),
-            "--ldb" => options.debugging = options.debugging.or(Some(Debugging::Isolated)),
-            "--ldb-sync-mode" => options.debugging = Some(Debugging::Sync),
+            "--ldb" => options.debugging = options.debugging.or(Some(DebugMode::Isolated)),
+            "--ldb-sync-mode" => options.debugging = Some(DebugMode::Sync),
             "--pipe-timeout" => options.pipe_timeout = args.seconds()?,
             _ => return Ok(false),
         }
@@ -334,7 +334,7 @@ impl Parser {
     }
 
     /// Applies the rules that concern several options, and the environment.
-    fn finish(mut self) -> Result<Parsed> {
+    fn finish(mut self) -> Result<CliAction> {
         for (first, second) in [("-c", "-s"), ("-2", "-3"), ("-x", "-X"), ("-4", "-6")] {
             if self.has(first) && self.has(second) {
                 return Err(UsageError::Exclusive(first, second));
@@ -367,7 +367,7 @@ impl Parser {
         if variable("CLUSTER_YES").is_some_and(|value| value == "1") {
             self.options.cluster_options.push(("--cluster-yes".to_owned(), Vec::new()));
         }
-        Ok(Parsed::Run(Box::new(self.options)))
+        Ok(CliAction::Run(Box::new(self.options)))
     }
 }
 
@@ -377,7 +377,7 @@ mod tests {
 
     fn options(line: &str) -> Options {
         match parse(line.split(' ').map(OsString::from).collect()) {
-            Ok(Parsed::Run(options)) => *options,
+            Ok(CliAction::Run(options)) => *options,
             _ => panic!("{line} is not accepted"),
         }
     }

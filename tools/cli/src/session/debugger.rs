@@ -2,7 +2,7 @@
 
 use super::Session;
 use crate::error::{Error, Result};
-use crate::options::Debugging;
+use crate::options::DebugMode;
 use crate::output::{self, Format};
 use crate::words::{is_any, starts_with};
 use protocol::Value;
@@ -26,8 +26,8 @@ const TAGS: [(&str, &str); 7] = [
 #[derive(Clone, Copy)]
 pub(super) enum Debugger {
     Off,
-    Armed(Debugging),
-    Running(Debugging),
+    Armed(DebugMode),
+    Running(DebugMode),
 }
 
 impl Debugger {
@@ -37,8 +37,8 @@ impl Debugger {
             (Debugger::Armed(mode), _) if starts_with(command, "eval") => Debugger::Running(mode),
             (Debugger::Running(_), _) => return,
             (_, [_, _, mode]) if starts_with(command, "script debug") => match mode {
-                _ if is_any(mode, &["yes"]) => Debugger::Armed(Debugging::Isolated),
-                _ if is_any(mode, &["sync"]) => Debugger::Armed(Debugging::Sync),
+                _ if is_any(mode, &["yes"]) => Debugger::Armed(DebugMode::Isolated),
+                _ if is_any(mode, &["sync"]) => Debugger::Armed(DebugMode::Sync),
                 _ => Debugger::Off,
             },
             _ => return,
@@ -52,8 +52,8 @@ impl Session<'_> {
     }
 
     /// Makes the next EVAL start the debugger. Fails if the server refuses, because the script would then run for real.
-    pub(crate) fn arm_debugger(&mut self, mode: Debugging) -> Result {
-        let word = if mode == Debugging::Sync { "sync" } else { "yes" };
+    pub(crate) fn arm_debugger(&mut self, mode: DebugMode) -> Result {
+        let word = if mode == DebugMode::Sync { "sync" } else { "yes" };
         if let Some(reply) = self.link.connection()?.call(&["SCRIPT", "DEBUG", word])?.error() {
             return Err(Error::Refused { context: "SCRIPT DEBUG failed", reply });
         }
@@ -85,7 +85,7 @@ impl Session<'_> {
     }
 
     fn end_debugging(&mut self) -> Result {
-        let is_sync = matches!(self.debugger, Debugger::Running(Debugging::Sync));
+        let is_sync = matches!(self.debugger, Debugger::Running(DebugMode::Sync));
         self.debugger = Debugger::Off;
         self.style.format = Format::Standard;
         // Before the first prompt, the session ends if the script does not compile.

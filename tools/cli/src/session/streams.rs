@@ -41,7 +41,7 @@ impl Session<'_> {
     pub(crate) fn print_messages_until_input(&mut self, has_input: bool) -> Result {
         let Some(interrupt) = self.interrupt.clone() else { return self.print_messages() };
         let ctrl_c = interrupt.catch();
-        let single_keys = SingleKeys::enter();
+        let single_keys = CbreakGuard::enter();
         let stdin = io::stdin();
         let has_banner = self.style.format != Format::Raw && output::is_terminal();
         loop {
@@ -79,22 +79,22 @@ impl Session<'_> {
 }
 
 /// A guard that disables the terminal's line buffering and echo until it is dropped.
-struct SingleKeys {
+struct CbreakGuard {
     before: Termios,
 }
 
-impl SingleKeys {
+impl CbreakGuard {
     /// Returns `None` if standard input is no terminal.
-    fn enter() -> Option<SingleKeys> {
+    fn enter() -> Option<CbreakGuard> {
         let before = termios::tcgetattr(io::stdin()).ok()?;
         let mut changed = before.clone();
         changed.local_flags.remove(LocalFlags::ECHO | LocalFlags::ICANON);
         termios::tcsetattr(io::stdin(), SetArg::TCSANOW, &changed).ok()?;
-        Some(SingleKeys { before })
+        Some(CbreakGuard { before })
     }
 }
 
-impl Drop for SingleKeys {
+impl Drop for CbreakGuard {
     fn drop(&mut self) {
         // This fails only if the terminal is gone.
         let _ = termios::tcsetattr(io::stdin(), SetArg::TCSANOW, &self.before);
