@@ -13,7 +13,7 @@ pub(crate) mod top;
 
 use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
-use client::{Access, Address};
+use client::{ConnectionSettings, Address};
 use common::approval::Consent;
 use std::path::PathBuf;
 
@@ -92,10 +92,10 @@ pub(crate) struct CheckMove {
 pub(crate) struct CopyIndexes {
     /// Any node that has the indexes: HOST:PORT, redis://USER:PASSWORD@HOST:PORT, or rediss:// for TLS
     #[arg(value_parser = connection::address_or_uri)]
-    pub source: Access,
+    pub source: ConnectionSettings,
     /// Any Balas master, in the same formats
     #[arg(value_parser = connection::address_or_uri)]
-    pub target: Access,
+    pub target: ConnectionSettings,
     /// Also copy this alias. Redis before 8.10 cannot list its aliases
     #[arg(long, value_name = "NAME")]
     pub alias: Vec<String>,

@@ -11,7 +11,7 @@
 use crate::args::local::DEFAULT_SENTINEL_DIR;
 use crate::args::resize::ResizeCommand;
 use crate::args::{ClusterCommand, Command, DEFAULT_DIR, Login, Place, Seed, SentinelCommand, SentinelSeed};
-use client::{Access, Address, Auth};
+use client::{ConnectionSettings, Address, Auth};
 use common::connection::{environment_has_address, member_address};
 use common::print_error;
 use local::folder::{Deployment, DeploymentFolder, NodeFolder, Role};
@@ -213,7 +213,7 @@ fn by_default(dirs: &[&'static str], port: u16, login: &mut Login, effect: Comma
     let folders = running(dirs);
     let is_at_port = |node: &NodeFolder| node.port == port && process::pid_of(node).is_some();
     if let Some((_, folder)) = folders.iter().find(|(_, folder)| folder.nodes.iter().any(is_at_port)) {
-        if effect != CommandEffect::Writes && Access::password_of_environment().is_none() {
+        if effect != CommandEffect::Writes && ConnectionSettings::password_of_environment().is_none() {
             in_folder(folder, login)?;
         }
     } else if let [(dir, folder)] = &folders[..]

@@ -100,7 +100,7 @@ impl Deployment {
             )));
         }
         Ok(Deployment {
-            seed: if kind == Kind::Cluster { Client::entrance(seed, &logins.servers)? } else { seed.clone() },
+            seed: if kind == Kind::Cluster { Client::resolve_seed(seed, &logins.servers)? } else { seed.clone() },
             kind,
             logins,
             master_name,

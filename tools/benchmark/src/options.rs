@@ -5,7 +5,7 @@
 
 use crate::error::Error;
 use crate::latency::MAX_PRECISION;
-use client::{Access, Address, Auth, Endpoint, Timeouts, UriError};
+use client::{ConnectionSettings, Address, Auth, Endpoint, Timeouts, UriError};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
@@ -198,7 +198,7 @@ impl Options {
 /// The connection options. Later options override earlier ones, including parts of a URI.
 #[derive(Default)]
 struct ServerOptions {
-    access: Access,
+    access: ConnectionSettings,
     unix_socket: Option<PathBuf>,
 }
 

@@ -8,7 +8,7 @@ use std::os::unix::ffi::OsStringExt;
 
 /// The connection settings that the user has specified for a server.
 #[derive(Clone, Default, Debug)]
-pub struct Access {
+pub struct ConnectionSettings {
     pub host: Option<String>,
     pub port: Option<u16>,
     pub user: Option<Vec<u8>>,
@@ -27,7 +27,7 @@ pub struct InvalidVariable {
     value: String,
 }
 
-impl Access {
+impl ConnectionSettings {
     /// Applies a URI, overriding earlier options. A non-TLS scheme does not cancel `--tls`.
     pub fn add_uri(&mut self, uri: Uri) {
         self.has_tls = Some(uri.has_tls || self.has_tls == Some(true));
@@ -99,7 +99,7 @@ fn password(read: impl Fn(&str) -> Option<OsString>) -> Option<Vec<u8>> {
 mod tests {
     use super::*;
 
-    fn completed(mut access: Access, variables: &[(&str, &str)]) -> Result<Access, InvalidVariable> {
+    fn completed(mut access: ConnectionSettings, variables: &[(&str, &str)]) -> Result<ConnectionSettings, InvalidVariable> {
         let read = |name: &str| variables.iter().find(|(set, _)| *set == name).map(|(_, value)| value.into());
         access.add_variables(read).map(|()| access)
     }
@@ -114,11 +114,11 @@ mod tests {
             ("BALASCLI_TLS", "yes"),
             ("BALASCLI_CACERT", "ca.crt"),
         ];
-        let all = completed(Access::default(), &variables).unwrap();
+        let all = completed(ConnectionSettings::default(), &variables).unwrap();
         assert_eq!((all.address(), all.uses_tls()), (Address::new("other", 7000), true));
         assert_eq!((all.password.unwrap(), all.tls.cacert), ("secret".into(), "ca.crt".into()));
 
-        let mut given = Access::default();
+        let mut given = ConnectionSettings::default();
         given.add_uri("redis://own@example".parse().unwrap());
         given.tls.cacertdir = "certs".into();
         let given = completed(given, &variables).unwrap();
@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn invalid_variables_are_errors() {
         for name in ["BALASCLI_PORT", "BALASCLI_TLS"] {
-            let error = completed(Access::default(), &[(name, "x")]).unwrap_err();
+            let error = completed(ConnectionSettings::default(), &[(name, "x")]).unwrap_err();
             assert_eq!(error.to_string(), format!("Invalid value for {name}: 'x'"));
         }
     }

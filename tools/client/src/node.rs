@@ -141,7 +141,7 @@ impl Client {
 
     /// Returns the seed address to use for a cluster. A load balancer is replaced by the address of one of its nodes,
     /// so that plans and reports name that node. Any other address is kept, because it may be a port forward.
-    pub fn entrance(address: &Address, auth: &Auth) -> Result<Address, NodeError> {
+    pub fn resolve_seed(address: &Address, auth: &Auth) -> Result<Address, NodeError> {
         let node = match Client::identified(address, auth, None) {
             Ok((_, node)) => node,
             // Not fatal: the caller may try other credentials, or wait for the node.

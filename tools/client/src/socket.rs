@@ -48,13 +48,13 @@ pub struct SocketOptions {
     pub reply_limit: Option<ReplyLimit>,
 }
 
-enum Plain {
+enum PlainSocket {
     Tcp(TcpStream),
     Unix(UnixStream),
 }
 
 pub struct Socket {
-    plain: Plain,
+    plain: PlainSocket,
     tls: Option<Box<TlsSession>>,
     timeout: Option<Duration>,
 }
@@ -63,8 +63,8 @@ impl Socket {
     /// Connects, and performs the TLS handshake. Tries all addresses of a host name.
     pub fn connect(endpoint: &Endpoint, options: &SocketOptions) -> Result<Socket, ClientError> {
         let (plain, host) = match endpoint {
-            Endpoint::Tcp(address) => (connect_tcp(address, options).map(Plain::Tcp), address.host.as_str()),
-            Endpoint::Unix(path) => (UnixStream::connect(path).map(Plain::Unix), "localhost"),
+            Endpoint::Tcp(address) => (connect_tcp(address, options).map(PlainSocket::Tcp), address.host.as_str()),
+            Endpoint::Unix(path) => (UnixStream::connect(path).map(PlainSocket::Unix), "localhost"),
         };
         let mut socket = Socket { plain: plain.map_err(ClientError::Unreachable)?, tls: None, timeout: None };
         if let Some(tls) = &options.tls {
@@ -88,8 +88,8 @@ impl Socket {
     pub fn set_timeout(&mut self, timeout: Option<Duration>) -> io::Result<()> {
         if timeout != self.timeout {
             match &self.plain {
-                Plain::Tcp(tcp) => tcp.set_read_timeout(timeout).and(tcp.set_write_timeout(timeout))?,
-                Plain::Unix(unix) => unix.set_read_timeout(timeout).and(unix.set_write_timeout(timeout))?,
+                PlainSocket::Tcp(tcp) => tcp.set_read_timeout(timeout).and(tcp.set_write_timeout(timeout))?,
+                PlainSocket::Unix(unix) => unix.set_read_timeout(timeout).and(unix.set_write_timeout(timeout))?,
             }
             self.timeout = timeout;
         }
@@ -104,14 +104,14 @@ impl Socket {
     /// the socket readable, and must flush after writing.
     pub fn set_nonblocking(&self, is_nonblocking: bool) -> io::Result<()> {
         match &self.plain {
-            Plain::Tcp(tcp) => tcp.set_nonblocking(is_nonblocking),
-            Plain::Unix(unix) => unix.set_nonblocking(is_nonblocking),
+            PlainSocket::Tcp(tcp) => tcp.set_nonblocking(is_nonblocking),
+            PlainSocket::Unix(unix) => unix.set_nonblocking(is_nonblocking),
         }
     }
 
     /// Returns the IP address that has accepted the connection. `None` for a Unix socket.
     pub fn peer_ip(&self) -> Option<IpAddr> {
-        let Plain::Tcp(tcp) = &self.plain else { return None };
+        let PlainSocket::Tcp(tcp) = &self.plain else { return None };
         tcp.peer_addr().ok().map(|address| address.ip())
     }
 
@@ -139,8 +139,8 @@ fn connect_tcp(address: &Address, options: &SocketOptions) -> io::Result<TcpStre
 impl AsFd for Socket {
     fn as_fd(&self) -> BorrowedFd<'_> {
         match &self.plain {
-            Plain::Tcp(tcp) => tcp.as_fd(),
-            Plain::Unix(unix) => unix.as_fd(),
+            PlainSocket::Tcp(tcp) => tcp.as_fd(),
+            PlainSocket::Unix(unix) => unix.as_fd(),
         }
     }
 }
@@ -182,20 +182,20 @@ impl Drop for Socket {
     }
 }
 
-impl Read for Plain {
+impl Read for PlainSocket {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         match self {
-            Plain::Tcp(tcp) => tcp.read(buf),
-            Plain::Unix(unix) => unix.read(buf),
+            PlainSocket::Tcp(tcp) => tcp.read(buf),
+            PlainSocket::Unix(unix) => unix.read(buf),
         }
     }
 }
 
-impl Write for Plain {
+impl Write for PlainSocket {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
         match self {
-            Plain::Tcp(tcp) => tcp.write(data),
-            Plain::Unix(unix) => unix.write(data),
+            PlainSocket::Tcp(tcp) => tcp.write(data),
+            PlainSocket::Unix(unix) => unix.write(data),
         }
     }
 

@@ -1,7 +1,7 @@
 //! The arguments that say where a node is, and how to connect to it.
 
 use clap::Args;
-use client::{Access, Address, Auth, Tls, TlsFlags, Uri};
+use client::{ConnectionSettings, Address, Auth, Tls, TlsFlags, Uri};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 use survey::{Error, Logins};
@@ -24,7 +24,7 @@ pub struct Seed {
 pub struct Place {
     /// Any node: HOST:PORT, a local port, an IP address, redis://USER:PASSWORD@HOST:PORT, or rediss:// for TLS
     #[arg(value_name = "HOST:PORT", value_parser = address_or_uri, conflicts_with_all = ["host", "port", "uri", "nodes_dir"])]
-    seed_address: Option<Access>,
+    seed_address: Option<ConnectionSettings>,
     #[command(flatten)]
     pub options: PlaceOptions,
 }
@@ -47,7 +47,7 @@ pub struct PlaceOptions {
 }
 
 impl Place {
-    pub fn new(address: Option<Access>, options: PlaceOptions) -> Result<Place, Error> {
+    pub fn new(address: Option<ConnectionSettings>, options: PlaceOptions) -> Result<Place, Error> {
         let place = Place { seed_address: None, options };
         if address.is_some() && place.is_given() {
             return Err(Error::Usage("the address was specified twice".into()));
@@ -79,19 +79,19 @@ impl Place {
     }
 
     /// Parses a path argument as an address, unless a file with that name exists.
-    pub fn address_in(path: &Path) -> Option<Access> {
+    pub fn address_in(path: &Path) -> Option<ConnectionSettings> {
         let text = path.to_str().filter(|text| text.contains("://") || !text.contains('/'))?;
         address_or_uri(text).ok().filter(|_| !path.exists())
     }
 
     /// Returns the connection settings given in the address, URI and options.
-    pub fn access(&self) -> Access {
+    pub fn access(&self) -> ConnectionSettings {
         let mut access = self.seed_address.clone().unwrap_or_default();
         let PlaceOptions { host, port, uri, .. } = &self.options;
         if let Some(uri) = uri {
             access.add_uri(uri.clone());
         }
-        Access { host: host.clone().or(access.host), port: port.or(access.port), ..access }
+        ConnectionSettings { host: host.clone().or(access.host), port: port.or(access.port), ..access }
     }
 
     pub fn is_given(&self) -> bool {
@@ -106,15 +106,15 @@ impl Place {
 
 /// Whether `BALASCLI_HOST` or `BALASCLI_PORT` is set. Also true if a variable is invalid, so that no default hides that.
 pub fn environment_has_address() -> bool {
-    let mut access = Access::default();
+    let mut access = ConnectionSettings::default();
     access.add_environment().is_err() || access.host.is_some() || access.port.is_some()
 }
 
 /// Parses an address on the command line of any tool: `HOST:PORT`, a port of 127.0.0.1, `localhost`, an IP address or a URI.
 ///
 /// Other hostnames need a port, because they cannot be distinguished from a file, a command or a misplaced password.
-pub fn address_or_uri(text: &str) -> Result<Access, String> {
-    let mut access = Access::default();
+pub fn address_or_uri(text: &str) -> Result<ConnectionSettings, String> {
+    let mut access = ConnectionSettings::default();
     let in_brackets = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
     if text.contains("://") {
         access.add_uri(text.parse::<Uri>().map_err(|error| error.to_string())?);
@@ -154,7 +154,7 @@ impl Password {
 
     /// Returns the password for connections: the argument, or else `from_config`, or else that of the environment.
     pub fn or(&self, from_config: Option<Vec<u8>>) -> Option<Vec<u8>> {
-        self.given.clone().map(String::into_bytes).or(from_config).or_else(Access::password_of_environment)
+        self.given.clone().map(String::into_bytes).or(from_config).or_else(ConnectionSettings::password_of_environment)
     }
 }
 
@@ -167,7 +167,7 @@ pub struct Login {
     user: Option<String>,
     /// What a URI or the folder of the nodes says. Options replace it, and it replaces the environment.
     #[arg(skip)]
-    pub defaults: Access,
+    pub defaults: ConnectionSettings,
     /// The certificates of the folder, for use without `--tls`.
     #[arg(skip)]
     pub folder_tls: Option<Tls>,
@@ -181,7 +181,7 @@ pub struct Login {
 impl Login {
     pub fn auth(&self) -> Result<Auth, Error> {
         let defaults = self.defaults.clone();
-        self.auth_of(Access {
+        self.auth_of(ConnectionSettings {
             user: self.user.clone().map(String::into_bytes).or(defaults.user),
             password: self.password.given().map(Vec::from).or(defaults.password),
             has_tls: self.tls.tls.then_some(true).or(defaults.has_tls),
@@ -191,7 +191,7 @@ impl Login {
     }
 
     /// Returns the login for one of two deployments. Its `own` settings replace the options, which are for both.
-    pub fn auth_for(&self, own: Access, other_has_tls: bool) -> Result<Auth, Error> {
+    pub fn auth_for(&self, own: ConnectionSettings, other_has_tls: bool) -> Result<Auth, Error> {
         let has_tls = self.tls.tls.then_some(true).or(own.has_tls);
         // The options for TLS can be meant for the other deployment alone.
         let mut tls =
@@ -203,12 +203,12 @@ impl Login {
             (tls.cert, tls.key) = (own.tls.cert, own.tls.key);
         }
         tls.sni = own.tls.sni.or(tls.sni);
-        let mut auth = self.auth_of(Access {
+        let mut auth = self.auth_of(ConnectionSettings {
             user: own.user.clone().or_else(|| self.user.clone().map(String::into_bytes)),
             password: own.password.or_else(|| self.password.given().map(Vec::from)),
             has_tls,
             tls,
-            ..Access::default()
+            ..ConnectionSettings::default()
         })?;
         // A shared user that has its own password is meant for the other deployment.
         if own.has_uri_login && self.password.or(None).is_some() {
@@ -217,7 +217,7 @@ impl Login {
         Ok(auth)
     }
 
-    fn auth_of(&self, mut access: Access) -> Result<Auth, Error> {
+    fn auth_of(&self, mut access: ConnectionSettings) -> Result<Auth, Error> {
         let has_tls_options = access.tls != TlsFlags::default();
         access.add_environment().map_err(|error| Error::Usage(error.to_string()))?;
         let tls = if self.folder_tls.is_some() && !has_tls_options {
@@ -258,7 +258,7 @@ impl SentinelLogin {
     }
 
     /// Like [`SentinelLogin::load`], for one of two deployments. Its `own` settings replace the options.
-    pub fn load_for(&self, own: Access, other_has_tls: bool) -> Result<Logins, Error> {
+    pub fn load_for(&self, own: ConnectionSettings, other_has_tls: bool) -> Result<Logins, Error> {
         Ok(self.with_servers(self.servers.auth_for(own, other_has_tls)?))
     }
 

@@ -10,7 +10,7 @@ use crate::folder::{DeploymentFolder, NodeFolder, Role, Words};
 use crate::options::{Options, Starter};
 use crate::ports::ReservedPorts;
 use crate::process::{self, Launcher, Started};
-use client::{Access, Auth, Client, Info};
+use client::{ConnectionSettings, Auth, Client, Info};
 use common::approval::{Consent, Permit, Plan};
 use common::invocation::{self, shell_word};
 use common::{output, print_error, print_line};
@@ -77,7 +77,7 @@ impl<'a> LocalDeployment<'a> {
             DeploymentFolder::create(dir, &nodes, &blueprint.record, options.tls)?
         };
         let mut local = LocalDeployment::new(folder, ports, options, interrupt)?;
-        local.auth.password = local.auth.password.take().or_else(Access::password_of_environment);
+        local.auth.password = local.auth.password.take().or_else(ConnectionSettings::password_of_environment);
         Ok(Some(local))
     }
 

@@ -260,7 +260,7 @@ pub struct Cluster {
 impl Cluster {
     /// Like [`Cluster::load`], but for a user-supplied address, which may be a load balancer.
     pub fn enter(address: &Address, auth: &Auth) -> Result<Cluster, Error> {
-        Cluster::load(&Client::entrance(address, auth)?, auth)
+        Cluster::load(&Client::resolve_seed(address, auth)?, auth)
     }
 
     /// Surveys the nodes that `seed` knows, and takes over the connections. The seed's view may be stale, so nodes and

@@ -91,7 +91,7 @@ pub(super) struct Nodes {
 
 impl Nodes {
     pub(super) fn find(target: &ChangeTarget, logins: &Logins) -> Result<Nodes, Error> {
-        let first = complete_survey(&Client::entrance(&target.node, &logins.servers)?, logins)?;
+        let first = complete_survey(&Client::resolve_seed(&target.node, &logins.servers)?, logins)?;
         let servers = match first.kind {
             Kind::Sentinel if target.sentinels => Vec::new(),
             Kind::Sentinel => monitored(&first, target.master.as_ref(), logins)?,

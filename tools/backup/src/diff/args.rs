@@ -3,7 +3,7 @@
 use crate::args::{Storage, WAIT_S, database_map, slot_range};
 use clap::ValueHint;
 use client::topology::SlotRange;
-use client::{Access, TlsFlags};
+use client::{ConnectionSettings, TlsFlags};
 use common::connection::SentinelLogin;
 use records::DatabaseMap;
 use std::ffi::OsString;
@@ -78,7 +78,7 @@ pub struct Args {
 
 /// The settings for one side. They replace its URI and the options for both sides.
 pub(super) struct SideSettings {
-    pub access: Access,
+    pub access: ConnectionSettings,
     pub master: Option<String>,
     pub sentinel_password: Option<String>,
 }
@@ -115,7 +115,7 @@ macro_rules! side_options {
         }
 
         impl $name {
-            fn over(&self, uri: Access) -> SideSettings {
+            fn over(&self, uri: ConnectionSettings) -> SideSettings {
                 let text = |option: &Option<String>| option.clone().unwrap_or_default();
                 let cacert = text(&self.cacert);
                 let cert = text(&self.cert);
@@ -124,7 +124,7 @@ macro_rules! side_options {
                 let variable =
                     std::env::var(concat!("BALASCLI_", $side, "_AUTH")).ok().filter(|text| !text.is_empty());
                 let password = self.password.clone().map(String::into_bytes).or(uri.password);
-                let access = Access {
+                let access = ConnectionSettings {
                     user: self.user.clone().map(String::into_bytes).or(uri.user),
                     password: password.or(variable.map(String::into_bytes)),
                     has_tls: (tls != TlsFlags::default()).then_some(true).or(uri.has_tls),

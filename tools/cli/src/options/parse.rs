@@ -3,7 +3,7 @@
 use super::{ClusterCommand, DebugMode, Mode, Options, Protocol, StdinArgument, variable};
 use crate::output::Format;
 use crate::words::{self, leading_number};
-use client::{Access, InvalidVariable, IpFamily, UriError};
+use client::{ConnectionSettings, InvalidVariable, IpFamily, UriError};
 use std::collections::VecDeque;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -146,7 +146,7 @@ fn text(bytes: &[u8]) -> String {
 struct Parser {
     args: Args,
     options: Options,
-    access: Access,
+    access: ConnectionSettings,
     /// The names of the options so far.
     given: Vec<String>,
 }
