@@ -14,10 +14,10 @@ pub(crate) mod top;
 use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
 use client::{ConnectionSettings, Address};
-use common::approval::Consent;
+use common::approval::ConfirmOptions;
 use std::path::PathBuf;
 
-pub(crate) use common::connection::{self, Login, Place, Seed, SentinelLogin};
+pub(crate) use common::connection::{self, Login, SeedLocation, Seed, SentinelLogin};
 pub(crate) use local::{DEFAULT_DIR, FailoverTest, DownArgs, Run, Up};
 pub(crate) use sentinel::{
     SentinelCommand, SentinelFailover, SentinelFailoverTest, SentinelRecover, SentinelSeed,
@@ -82,7 +82,7 @@ pub(crate) struct CheckMove {
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
-    pub place: Place,
+    pub place: SeedLocation,
     #[command(flatten)]
     pub login: SentinelLogin,
 }
@@ -103,7 +103,7 @@ pub(crate) struct CopyIndexes {
     #[arg(long, value_name = "NAME")]
     pub dictionary: Vec<String>,
     #[command(flatten)]
-    pub consent: Consent,
+    pub consent: ConfirmOptions,
     #[command(flatten)]
     pub login: Login,
 }
@@ -168,7 +168,7 @@ pub(crate) struct Test {
     #[arg(long, conflicts_with = "dry_run")]
     pub json: bool,
     #[command(flatten)]
-    pub consent: Consent,
+    pub consent: ConfirmOptions,
     #[command(flatten)]
     pub seed: Seed,
 }
@@ -182,7 +182,7 @@ pub(crate) struct Create {
     #[arg(long, default_value_t = 0)]
     pub replicas: u16,
     #[command(flatten)]
-    pub consent: Consent,
+    pub consent: ConfirmOptions,
     #[command(flatten)]
     pub login: Login,
 }

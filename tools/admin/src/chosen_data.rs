@@ -1,7 +1,7 @@
 //! The `--data-from` code shared by `cluster recover` and `sentinel recover`.
 
 use client::{Address, Info};
-use common::approval::{Approval, Consent, Data, Keys, Loss, Permit, Plan};
+use common::approval::{Approval, ConfirmOptions, AffectedData, Keys, Loss, LossPermit, Plan};
 use common::print_line;
 use survey::Error;
 use survey::table::{Align, Table, plural};
@@ -16,7 +16,7 @@ pub(crate) type ShardNodeInfo = (Address, Option<Info>);
 pub(crate) fn approve(
     (address, info): (&Address, &Info),
     others: &[ShardNodeInfo],
-    consent: Consent,
+    consent: ConfirmOptions,
 ) -> Result<Option<Approval>, Error> {
     if info.is_loading() || info.text("master_sync_in_progress") == "1" {
         return Err(Error::refused(
@@ -43,7 +43,7 @@ pub(crate) fn approve(
                 "is replaced when it returns".to_owned(),
             ],
         });
-        plan.losses.push(Loss::deletion(other, Data::Keys(Keys::all()), info.as_ref().map(Info::keys)));
+        plan.losses.push(Loss::deletion(other, AffectedData::Keys(Keys::all()), info.as_ref().map(Info::keys)));
     }
     print_line!("{table}");
     if !others.is_empty() {
@@ -56,7 +56,7 @@ pub(crate) fn approve(
             "Make sure that the unreachable nodes are stopped, or two masters may accept writes.".to_owned(),
         );
     }
-    let permit = Permit::of(&plan.losses);
+    let permit = LossPermit::of(&plan.losses);
     plan.approve_asking(Some(&format!("Use the data on {address}?")), &permit, consent)
 }
 

@@ -4,7 +4,7 @@
 use crate::args::CopyIndexes;
 use backup::index_info;
 use client::{Client, Value, field, printable};
-use common::approval::{Permit, Plan};
+use common::approval::{LossPermit, Plan};
 use common::print_line;
 use std::collections::{BTreeMap, BTreeSet};
 use survey::Error;
@@ -41,7 +41,7 @@ pub(crate) fn run(args: CopyIndexes) -> Result<(), Error> {
     let plan = Plan::of_steps(
         copy.steps.iter().map(|(text, _)| text.clone()).chain(std::mem::take(&mut copy.notes)),
     );
-    if plan.approve(&Permit::default(), args.consent)?.is_some() {
+    if plan.approve(&LossPermit::default(), args.consent)?.is_some() {
         for command in copy.steps.iter().flat_map(|(_, commands)| commands) {
             if let Err(refusal) = ask(&mut copy.target, command)? {
                 copy.failures.push(format!("{}: {refusal}", printable(command[..2].join(&b' '))));

@@ -10,7 +10,7 @@
 
 use crate::args::local::DEFAULT_SENTINEL_DIR;
 use crate::args::resize::ResizeCommand;
-use crate::args::{ClusterCommand, Command, DEFAULT_DIR, Login, Place, Seed, SentinelCommand, SentinelSeed};
+use crate::args::{ClusterCommand, Command, DEFAULT_DIR, Login, SeedLocation, Seed, SentinelCommand, SentinelSeed};
 use client::{ConnectionSettings, Address, Auth};
 use common::connection::{environment_has_address, member_address};
 use common::print_error;
@@ -47,7 +47,7 @@ pub(crate) fn first_node(mut command: Command) -> Result<Command, Error> {
             sentinel(&mut args.failover.seed, CommandEffect::Writes)?
         }
         Command::Memory(args) => {
-            let place = Place::instead_of(&args.sources, args.place.clone())?;
+            let place = SeedLocation::instead_of(&args.sources, args.place.clone())?;
             args.node =
                 place.map(|place| any_node(&place, &mut args.login.servers, CommandEffect::Reads)).transpose()?;
         }
@@ -69,10 +69,10 @@ pub(crate) fn first_node(mut command: Command) -> Result<Command, Error> {
         }
         Command::Restore(args) => {
             let place = if args.abandon {
-                Place::instead_of(&args.sources, args.place.clone())?
+                SeedLocation::instead_of(&args.sources, args.place.clone())?
                     .ok_or_else(|| Error::Usage("--abandon takes only an address".into()))?
             } else {
-                Place::after(&mut args.sources, args.place.clone())?
+                SeedLocation::after(&mut args.sources, args.place.clone())?
             };
             args.access.node = any_node(&place, &mut args.access.login.servers, CommandEffect::Writes)?;
             // An unset variable in a script must not cause a restore to the default port.
@@ -120,7 +120,7 @@ fn of_cluster_command(command: &mut ClusterCommand) -> Result<(), Error> {
     cluster_node(seed, CommandEffect::Writes).map(drop)
 }
 
-fn is_named(place: &Place) -> bool {
+fn is_named(place: &SeedLocation) -> bool {
     place.is_given() || environment_has_address()
 }
 
@@ -194,7 +194,7 @@ fn sentinel_of_run() -> Option<Address> {
 }
 
 /// Finds the seed for a command that works with any kind of deployment.
-fn any_node(place: &Place, login: &mut Login, effect: CommandEffect) -> Result<Address, Error> {
+fn any_node(place: &SeedLocation, login: &mut Login, effect: CommandEffect) -> Result<Address, Error> {
     match &place.options.nodes_dir {
         Some(dir) => in_folder(&open_any(dir)?, login),
         None if is_named(place) => at_address(place, login),
@@ -202,7 +202,7 @@ fn any_node(place: &Place, login: &mut Login, effect: CommandEffect) -> Result<A
     }
 }
 
-fn at_address(place: &Place, login: &mut Login) -> Result<Address, Error> {
+fn at_address(place: &SeedLocation, login: &mut Login) -> Result<Address, Error> {
     login.defaults = place.access();
     login.defaults.add_environment().map_err(|error| Error::Usage(error.to_string()))?;
     Ok(login.defaults.address())

@@ -3,9 +3,9 @@
 use clap::{Arg, Args, Command, ValueHint};
 use client::Address;
 use client::topology::SlotRange;
-use common::approval::Consent;
+use common::approval::ConfirmOptions;
 use common::connection::SentinelLogin;
-use common::connection::{Place, PlaceOptions, address_or_uri};
+use common::connection::{SeedLocation, SeedOptions, address_or_uri};
 use common::invocation::{program, shell_word};
 use records::DatabaseMap;
 use std::ffi::OsString;
@@ -56,7 +56,7 @@ pub struct Backup {
     #[arg(skip)]
     pub directory: PathBuf,
     #[command(flatten)]
-    place: PlaceOptions,
+    place: SeedOptions,
     /// Write the backup to a new subdirectory named after the current time
     #[arg(long)]
     pub dated: bool,
@@ -81,7 +81,7 @@ pub struct Backup {
     #[command(flatten)]
     pub retention: Retention,
     #[command(flatten)]
-    pub consent: Consent,
+    pub consent: ConfirmOptions,
     /// Read from the masters, not from their replicas
     #[arg(long)]
     pub from_masters: bool,
@@ -109,7 +109,7 @@ pub struct Backup {
 
 impl Backup {
     /// Extracts the subcommand and directory from the positional arguments. Returns the server's location.
-    pub fn read_words(&mut self) -> Result<Place, Error> {
+    pub fn read_words(&mut self) -> Result<SeedLocation, Error> {
         let usage = || {
             Error::Usage(
                 "expected HOST:PORT, list, verify, prune or release, followed by one directory".into(),
@@ -124,7 +124,7 @@ impl Backup {
             Some("release") => self.release = true,
             Some(word) => match address_or_uri(word) {
                 Ok(access) => address = Some(access),
-                Err(_) if Place::address_in(&self.directory).is_some() => {
+                Err(_) if SeedLocation::address_in(&self.directory).is_some() => {
                     let [node, dir] = [&*self.directory.to_string_lossy(), word]
                         .map(|word| shell_word(&client::secrets::hide(word)));
                     let command = format!("{} backup {node} {dir}", program());
@@ -138,7 +138,7 @@ impl Backup {
         if address.is_some() && (self.list || self.verify || self.prune) {
             return Err(Error::Usage("list, verify and prune do not take an address".into()));
         }
-        let place = Place::new(address, self.place.clone())?;
+        let place = SeedLocation::new(address, self.place.clone())?;
         if self.saves() {
             self.check_destination(&place)?;
         }
@@ -147,7 +147,7 @@ impl Backup {
 
     /// Rejects a destination that was probably not meant as a directory. One that matches a subcommand only triggers a
     /// note.
-    fn check_destination(&self, place: &Place) -> Result<(), Error> {
+    fn check_destination(&self, place: &SeedLocation) -> Result<(), Error> {
         let name = self.directory.to_string_lossy();
         let is_verb = VERBS.iter().any(|(verb, ..)| *verb == name);
         if is_verb && !self.dated && !place.is_given() {
@@ -155,7 +155,7 @@ impl Backup {
                 "note: this saves a backup in ./{name}. For the subcommand, add a directory after '{name}'."
             );
         }
-        let is_address = !place.is_given() && Place::address_in(&self.directory).is_some();
+        let is_address = !place.is_given() && SeedLocation::address_in(&self.directory).is_some();
         if is_address && !name.contains(':') {
             common::print_error!(
                 "note: this saves a backup in ./{name}. To use '{name}' as the address, add a directory after it."
@@ -177,7 +177,7 @@ impl Backup {
     }
 
     /// Refuses options that would have no effect.
-    fn check(&self, place: &Place) -> Result<(), Error> {
+    fn check(&self, place: &SeedLocation) -> Result<(), Error> {
         let has_retention = self.retention.is_given();
         let actions =
             [self.dated, self.list, self.verify, self.prune].into_iter().filter(|is_given| *is_given);
@@ -247,12 +247,12 @@ pub struct Restore {
     #[arg(long, value_name = "RANGES", value_delimiter = ',', value_parser = slot_range)]
     pub slots: Vec<SlotRange>,
     #[command(flatten)]
-    pub consent: Consent,
+    pub consent: ConfirmOptions,
     /// Proceed even if the keys may not fit in free memory
     #[arg(long)]
     pub no_memory_check: bool,
     #[command(flatten)]
-    pub place: PlaceOptions,
+    pub place: SeedOptions,
     #[command(flatten)]
     pub access: AccessOptions,
 }

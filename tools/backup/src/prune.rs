@@ -6,12 +6,12 @@ use crate::policy::{ACCEPTED, Entry, HELD, Series};
 use crate::storage::if_found;
 use crate::{lease, manifest, series};
 use client::printable;
-use common::approval::Consent;
+use common::approval::ConfirmOptions;
 use common::progress::counted;
 use common::{print_error, print_line};
 use survey::{Error, aftermath, prompt};
 
-pub(crate) fn run(all: &[Series], retention: Retention, consent: Consent) -> Result<(), Error> {
+pub(crate) fn run(all: &[Series], retention: Retention, consent: ConfirmOptions) -> Result<(), Error> {
     let (entries, now_ms, mut old) = (|| all.iter().flat_map(|series| &series.0), unix_ms(), Vec::new());
     for series in all {
         for entry @ Entry { name, manifest, .. } in &series.0 {

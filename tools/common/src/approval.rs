@@ -45,7 +45,7 @@ impl Keys {
 
 /// What a command can destroy.
 #[derive(Clone, Debug)]
-pub enum Data {
+pub enum AffectedData {
     Keys(Keys),
     /// The writes of a master that its successor has not received.
     LastWrites(Keys),
@@ -65,23 +65,23 @@ pub enum Data {
     },
 }
 
-impl Data {
+impl AffectedData {
     /// Whether this is only an extra copy. Losing one needs neither a permit nor confirmation.
     fn is_redundant(&self) -> bool {
-        matches!(self, Data::Copy | Data::Duplicates)
+        matches!(self, AffectedData::Copy | AffectedData::Duplicates)
     }
 
-    fn includes(&self, other: &Data) -> bool {
+    fn includes(&self, other: &AffectedData) -> bool {
         match (self, other) {
-            (Data::Keys(all), Data::Keys(part) | Data::LastWrites(part))
-            | (Data::LastWrites(all), Data::LastWrites(part)) => all.includes(part),
-            (Data::Library(name), Data::Library(other)) | (Data::Alias(name), Data::Alias(other)) => {
+            (AffectedData::Keys(all), AffectedData::Keys(part) | AffectedData::LastWrites(part))
+            | (AffectedData::LastWrites(all), AffectedData::LastWrites(part)) => all.includes(part),
+            (AffectedData::Library(name), AffectedData::Library(other)) | (AffectedData::Alias(name), AffectedData::Alias(other)) => {
                 name == other
             }
-            (Data::Index { db, name }, Data::Index { db: other_db, name: other }) => {
+            (AffectedData::Index { db, name }, AffectedData::Index { db: other_db, name: other }) => {
                 db == other_db && name == other
             }
-            (Data::Evicted, Data::Evicted) => true,
+            (AffectedData::Evicted, AffectedData::Evicted) => true,
             _ => false,
         }
     }
@@ -99,13 +99,13 @@ pub enum Effect {
 pub struct Loss {
     pub node: Address,
     pub effect: Effect,
-    pub data: Data,
+    pub data: AffectedData,
     /// An upper bound on the number of affected keys, if known.
     pub keys: Option<u64>,
 }
 
 impl Loss {
-    pub fn deletion(node: &Address, data: Data, keys: Option<u64>) -> Loss {
+    pub fn deletion(node: &Address, data: AffectedData, keys: Option<u64>) -> Loss {
         Loss { node: node.clone(), effect: Effect::Delete, data, keys }
     }
 }
@@ -114,19 +114,19 @@ impl Loss {
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let verb = match (&self.data, self.effect) {
-            (Data::LastWrites(_), _) => "May lose unreplicated writes",
+            (AffectedData::LastWrites(_), _) => "May lose unreplicated writes",
             (_, Effect::Delete) => "Deletes",
             (_, Effect::Overwrite) => "Overwrites",
         };
         write!(f, "{verb} on {}: ", self.node)?;
         match &self.data {
-            Data::Keys(keys) | Data::LastWrites(keys) => write!(f, "{keys}"),
-            Data::Copy => write!(f, "its copy of a master's keys"),
-            Data::Duplicates => write!(f, "duplicates of keys that also exist on the slot's owner"),
-            Data::Evicted => write!(f, "the keys that do not fit within maxmemory"),
-            Data::Library(name) => write!(f, "the function library '{}'", printable(name)),
-            Data::Alias(name) => write!(f, "the alias '{}'", printable(name)),
-            Data::Index { db, name } => {
+            AffectedData::Keys(keys) | AffectedData::LastWrites(keys) => write!(f, "{keys}"),
+            AffectedData::Copy => write!(f, "its copy of a master's keys"),
+            AffectedData::Duplicates => write!(f, "duplicates of keys that also exist on the slot's owner"),
+            AffectedData::Evicted => write!(f, "the keys that do not fit within maxmemory"),
+            AffectedData::Library(name) => write!(f, "the function library '{}'", printable(name)),
+            AffectedData::Alias(name) => write!(f, "the alias '{}'", printable(name)),
+            AffectedData::Index { db, name } => {
                 write!(f, "the index '{}' in database {db}, with all its aliases", printable(name))
             }
         }?;
@@ -150,20 +150,20 @@ impl fmt::Display for Keys {
 
 /// The data losses that a command may cause, given its source data and options. The default allows none.
 #[derive(Default)]
-pub struct Permit {
-    pub allowed: Vec<(Effect, Data)>,
+pub struct LossPermit {
+    pub allowed: Vec<(Effect, AffectedData)>,
     /// What the user can do about a refusal, such as `Give --replace to delete them`.
     pub advice: &'static str,
 }
 
-impl Permit {
-    pub fn to_delete(data: impl IntoIterator<Item = Data>) -> Permit {
-        Permit { allowed: data.into_iter().map(|data| (Effect::Delete, data)).collect(), advice: "" }
+impl LossPermit {
+    pub fn to_delete(data: impl IntoIterator<Item = AffectedData>) -> LossPermit {
+        LossPermit { allowed: data.into_iter().map(|data| (Effect::Delete, data)).collect(), advice: "" }
     }
 
     /// Allows exactly these losses.
-    pub fn of(losses: &[Loss]) -> Permit {
-        Permit { allowed: losses.iter().map(|loss| (loss.effect, loss.data.clone())).collect(), advice: "" }
+    pub fn of(losses: &[Loss]) -> LossPermit {
+        LossPermit { allowed: losses.iter().map(|loss| (loss.effect, loss.data.clone())).collect(), advice: "" }
     }
 
     fn check(&self, losses: &[Loss]) -> Result<(), Error> {
@@ -186,7 +186,7 @@ impl Permit {
 
 // The options of a command that changes a deployment. A doc comment would replace the help text of that command.
 #[derive(Args, Clone, Copy, Default)]
-pub struct Consent {
+pub struct ConfirmOptions {
     /// Show the plan, including everything it would delete or overwrite, without making changes
     #[arg(long)]
     pub dry_run: bool,
@@ -210,7 +210,7 @@ impl Plan {
     /// Rejects the plan if it exceeds `permit`, and otherwise prints it. If data would be lost, asks an interactive
     /// user to confirm.
     /// Returns `None` for a dry run.
-    pub fn approve(self, permit: &Permit, consent: Consent) -> Result<Option<Approval>, Error> {
+    pub fn approve(self, permit: &LossPermit, consent: ConfirmOptions) -> Result<Option<Approval>, Error> {
         let question = self.question();
         self.approve_asking(question, permit, consent)
     }
@@ -224,8 +224,8 @@ impl Plan {
     pub fn approve_with_summary(
         self,
         summary: &str,
-        permit: &Permit,
-        consent: Consent,
+        permit: &LossPermit,
+        consent: ConfirmOptions,
     ) -> Result<Option<Approval>, Error> {
         if consent.dry_run {
             return self.approve(permit, consent);
@@ -237,7 +237,7 @@ impl Plan {
     }
 
     /// Like [`Plan::approve`], for a command that reports its own progress. Only a dry run prints the steps.
-    pub fn approve_briefly(mut self, permit: &Permit, consent: Consent) -> Result<Option<Approval>, Error> {
+    pub fn approve_briefly(mut self, permit: &LossPermit, consent: ConfirmOptions) -> Result<Option<Approval>, Error> {
         if !consent.dry_run {
             self.steps.clear();
         }
@@ -246,7 +246,7 @@ impl Plan {
 
     /// Checks the plan against `permit` without printing or prompting, for commands that must match `redis-cli`'s
     /// output.
-    pub fn approve_silently(self, permit: &Permit) -> Result<Approval, Error> {
+    pub fn approve_silently(self, permit: &LossPermit) -> Result<Approval, Error> {
         permit.check(&self.losses)?;
         Ok(Approval { losses: self.losses })
     }
@@ -255,8 +255,8 @@ impl Plan {
     pub fn approve_asking(
         self,
         question: Option<&str>,
-        permit: &Permit,
-        consent: Consent,
+        permit: &LossPermit,
+        consent: ConfirmOptions,
     ) -> Result<Option<Approval>, Error> {
         permit.check(&self.losses)?;
         self.steps.iter().for_each(|step| print_line!("{step}"));
@@ -271,7 +271,7 @@ impl Plan {
         self.confirm(question, consent).map(Some)
     }
 
-    fn confirm(self, question: Option<&str>, consent: Consent) -> Result<Approval, Error> {
+    fn confirm(self, question: Option<&str>, consent: ConfirmOptions) -> Result<Approval, Error> {
         if !consent.yes && question.is_some_and(|question| !prompt::confirm(question)) {
             return Err(Error::Declined);
         }
@@ -294,7 +294,7 @@ impl Approval {
     /// Fails unless the plan has declared these losses. A step calls this with what it is about to destroy, because the
     /// deployment can have changed since the plan. Nodes are not compared: after a failover, another one has the data.
     pub fn require(&self, losses: &[Loss]) -> Result<(), Error> {
-        Permit { advice: "This was not in the plan. Run the command again", ..Permit::of(&self.losses) }
+        LossPermit { advice: "This was not in the plan. Run the command again", ..LossPermit::of(&self.losses) }
             .check(losses)
     }
 }
@@ -304,7 +304,7 @@ mod tests {
     use super::*;
 
     fn loss(effect: Effect, keys: Keys) -> Loss {
-        Loss { node: Address::new("a", 1), effect, data: Data::Keys(keys), keys: Some(7) }
+        Loss { node: Address::new("a", 1), effect, data: AffectedData::Keys(keys), keys: Some(7) }
     }
 
     fn some_keys() -> Keys {
@@ -313,7 +313,7 @@ mod tests {
 
     #[test]
     fn a_loss_must_stay_within_the_permit() {
-        let permit = Permit { allowed: vec![(Effect::Overwrite, Data::Keys(some_keys()))], advice: "" };
+        let permit = LossPermit { allowed: vec![(Effect::Overwrite, AffectedData::Keys(some_keys()))], advice: "" };
         let allows = |effect, keys| permit.check(&[loss(effect, keys)]).is_ok();
         assert!(allows(Effect::Overwrite, Keys { slots: [2].into(), ..some_keys() }));
         assert!(!allows(Effect::Delete, some_keys()));

@@ -15,23 +15,23 @@ pub struct Seed {
     #[arg(skip)]
     pub node: Address,
     #[command(flatten)]
-    pub place: Place,
+    pub place: SeedLocation,
     #[command(flatten)]
     pub login: Login,
 }
 
 #[derive(Args)]
-pub struct Place {
+pub struct SeedLocation {
     /// Any node: HOST:PORT, a local port, an IP address, redis://USER:PASSWORD@HOST:PORT, or rediss:// for TLS
     #[arg(value_name = "HOST:PORT", value_parser = address_or_uri, conflicts_with_all = ["host", "port", "uri", "nodes_dir"])]
     seed_address: Option<ConnectionSettings>,
     #[command(flatten)]
-    pub options: PlaceOptions,
+    pub options: SeedOptions,
 }
 
 /// The ways to name a node with options.
 #[derive(Args, Clone)]
-pub struct PlaceOptions {
+pub struct SeedOptions {
     /// The node's host. Short form: -h HOST [default: BALASCLI_HOST, or 127.0.0.1]
     #[arg(long, help_heading = HEADING)]
     host: Option<String>,
@@ -46,33 +46,33 @@ pub struct PlaceOptions {
     pub nodes_dir: Option<PathBuf>,
 }
 
-impl Place {
-    pub fn new(address: Option<ConnectionSettings>, options: PlaceOptions) -> Result<Place, Error> {
-        let place = Place { seed_address: None, options };
+impl SeedLocation {
+    pub fn new(address: Option<ConnectionSettings>, options: SeedOptions) -> Result<SeedLocation, Error> {
+        let place = SeedLocation { seed_address: None, options };
         if address.is_some() && place.is_given() {
             return Err(Error::Usage("the address was specified twice".into()));
         }
-        Ok(Place { seed_address: address, ..place })
+        Ok(SeedLocation { seed_address: address, ..place })
     }
 
     /// Builds the seed location for a list of paths that may end with an address, and removes that address from the
     /// list.
-    pub fn after(paths: &mut Vec<PathBuf>, options: PlaceOptions) -> Result<Place, Error> {
-        let address = paths.last().filter(|_| paths.len() > 1).and_then(|last| Place::address_in(last));
+    pub fn after(paths: &mut Vec<PathBuf>, options: SeedOptions) -> Result<SeedLocation, Error> {
+        let address = paths.last().filter(|_| paths.len() > 1).and_then(|last| SeedLocation::address_in(last));
         if address.is_some() {
             paths.pop();
         }
-        Place::new(address, options)
+        SeedLocation::new(address, options)
     }
 
     /// Builds the seed location for a command that takes either paths or an address. Returns `None` for paths.
-    pub fn instead_of(paths: &[PathBuf], options: PlaceOptions) -> Result<Option<Place>, Error> {
-        let place = Place { seed_address: None, options };
+    pub fn instead_of(paths: &[PathBuf], options: SeedOptions) -> Result<Option<SeedLocation>, Error> {
+        let place = SeedLocation { seed_address: None, options };
         match paths {
             [] => Ok(Some(place)),
             _ if place.is_given() => Err(Error::Usage("specify either one address or files".into())),
             [only] => {
-                Ok(Place::address_in(only).map(|address| Place { seed_address: Some(address), ..place }))
+                Ok(SeedLocation::address_in(only).map(|address| SeedLocation { seed_address: Some(address), ..place }))
             }
             _ => Ok(None),
         }
@@ -87,7 +87,7 @@ impl Place {
     /// Returns the connection settings given in the address, URI and options.
     pub fn access(&self) -> ConnectionSettings {
         let mut access = self.seed_address.clone().unwrap_or_default();
-        let PlaceOptions { host, port, uri, .. } = &self.options;
+        let SeedOptions { host, port, uri, .. } = &self.options;
         if let Some(uri) = uri {
             access.add_uri(uri.clone());
         }
@@ -95,7 +95,7 @@ impl Place {
     }
 
     pub fn is_given(&self) -> bool {
-        let PlaceOptions { host, port, uri, nodes_dir } = &self.options;
+        let SeedOptions { host, port, uri, nodes_dir } = &self.options;
         self.seed_address.is_some()
             || host.is_some()
             || port.is_some()

@@ -3,7 +3,7 @@
 use crate::folder::{Deployment, DeploymentFolder, OUTPUT_FILE, Role};
 use crate::process;
 use client::{Address, Client, Info};
-use common::approval::{Consent, Data, Keys, Loss, Permit, Plan};
+use common::approval::{ConfirmOptions, AffectedData, Keys, Loss, LossPermit, Plan};
 use common::print_line;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -19,7 +19,7 @@ pub fn run(
     dir: &Path,
     deployment: Deployment,
     removes: bool,
-    consent: Consent,
+    consent: ConfirmOptions,
     interrupt: &Interrupt,
 ) -> Result<(), Error> {
     let path = resolved(dir);
@@ -32,7 +32,7 @@ pub fn run(
     let words = folder.as_ref().map_or(deployment.words(), DeploymentFolder::words);
     let nodes = folder.as_ref().map_or(&[][..], |folder| &folder.nodes);
     let mut plan = folder.as_ref().map(plan_stop).unwrap_or_default();
-    let loss = |port| Loss::deletion(&Address::local(port), Data::Keys(Keys::all()), None);
+    let loss = |port| Loss::deletion(&Address::local(port), AffectedData::Keys(Keys::all()), None);
     if removes {
         plan.steps.extend(nodes.iter().map(|node| format!("Remove {}.", node.path.display())));
         plan.losses =
@@ -42,7 +42,7 @@ pub fn run(
         plan.steps.push(format!("Kill {}, whose directory was deleted.", Address::local(port)));
         plan.losses.push(loss(port));
     }
-    let permit = Permit::to_delete([Data::Keys(Keys::all())]);
+    let permit = LossPermit::to_delete([AffectedData::Keys(Keys::all())]);
     let approval = if removes && plan.losses.len() > 1 {
         let summary = format!("Deletes on {} nodes: {}", plan.losses.len(), Keys::all());
         plan.approve_with_summary(&summary, &permit, consent)?
@@ -72,7 +72,7 @@ pub fn loss_at_stop(client: &mut Client, keys: Keys) -> Option<Loss> {
     let saves =
         !on_sigterm.contains("nosave") && (on_sigterm.contains("save") || !setting("save")?.is_empty());
     (!saves && info.text("aof_enabled") != "1")
-        .then(|| Loss::deletion(client.address(), Data::Keys(keys), Some(info.keys())))
+        .then(|| Loss::deletion(client.address(), AffectedData::Keys(keys), Some(info.keys())))
 }
 
 /// Plans the shutdown of all running nodes, including those that cannot be queried.

@@ -11,7 +11,7 @@ use crate::options::{Options, Starter};
 use crate::ports::ReservedPorts;
 use crate::process::{self, Launcher, Started};
 use client::{ConnectionSettings, Auth, Client, Info};
-use common::approval::{Consent, Permit, Plan};
+use common::approval::{ConfirmOptions, LossPermit, Plan};
 use common::invocation::{self, shell_word};
 use common::{output, print_error, print_line};
 use config::bytes_of;
@@ -41,11 +41,11 @@ impl<'a> LocalDeployment<'a> {
     pub fn open(
         dir: &Path,
         options: &'a Options,
-        consent: Consent,
+        consent: ConfirmOptions,
         interrupt: &'a Interrupt,
     ) -> Result<Option<Self>, Error> {
         let deployment = options.shape.deployment();
-        let approve = |plan: Plan| plan.approve_briefly(&Permit::default(), consent);
+        let approve = |plan: Plan| plan.approve_briefly(&LossPermit::default(), consent);
         let mut ports = ReservedPorts::default();
         launcher(options, Role::Server).and(launcher(options, Role::Sentinel))?;
         if !down::orphans(dir).is_empty() {

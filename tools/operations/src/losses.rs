@@ -7,7 +7,7 @@
 use crate::cluster::{Cluster, Member};
 use crate::{functions, keys};
 use client::topology::{Direction, Node};
-use common::approval::{Data, Effect, Keys, Loss};
+use common::approval::{AffectedData, Effect, Keys, Loss};
 use std::collections::BTreeSet;
 use survey::{Error, InSyncStatus};
 
@@ -23,7 +23,7 @@ impl Stake {
     fn loss(self, cluster: &Cluster) -> Loss {
         Loss::deletion(
             &cluster.absent[self.absent].node.address,
-            Data::Keys(Keys::of_slots(self.slots)),
+            AffectedData::Keys(Keys::of_slots(self.slots)),
             None,
         )
     }
@@ -138,7 +138,7 @@ pub fn of_dataset(cluster: &mut Cluster, member: usize) -> Result<Option<Loss>, 
         }
         Some(None) => cluster.uncovered().is_empty(),
     };
-    let data = if is_copy { Data::Copy } else { Data::Keys(Keys::all()) };
+    let data = if is_copy { AffectedData::Copy } else { AffectedData::Keys(Keys::all()) };
     Ok(Some(Loss::deletion(&node.address, data, Some(info.keys()))))
 }
 
@@ -165,7 +165,7 @@ pub fn of_libraries(node: &mut Member, source: &mut Member, as_replica: bool) ->
             Some(other) => (*other != code).then_some(Effect::Overwrite),
             None => as_replica.then_some(Effect::Delete),
         };
-        Some(Loss { node: node.node.address.clone(), effect: effect?, data: Data::Library(name), keys: None })
+        Some(Loss { node: node.node.address.clone(), effect: effect?, data: AffectedData::Library(name), keys: None })
     };
     Ok(own.into_iter().filter_map(loss).collect())
 }

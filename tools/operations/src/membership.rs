@@ -5,7 +5,7 @@ use crate::{losses, restarted, steady};
 use client::topology::BUS_PORT_OFFSET;
 use client::topology::Node;
 use client::{Address, Value};
-use common::approval::{Approval, Permit};
+use common::approval::{Approval, LossPermit};
 use common::print_error;
 use std::net::IpAddr;
 use survey::clock::{Stopwatch, pause, wait_for};
@@ -25,7 +25,7 @@ const LEAVE_TIMEOUT_MS: u64 = 10_000;
 const SAVE_TIMEOUT_MS: u64 = 60_000;
 
 /// No key may be lost when a node leaves its shard.
-pub const KEEP_ALL_KEYS: Permit = Permit {
+pub const KEEP_ALL_KEYS: LossPermit = LossPermit {
     allowed: Vec::new(),
     advice: "No reachable master has these keys. Start their master, or run 'balas cluster recover' or 'fix' first",
 };

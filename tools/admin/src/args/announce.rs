@@ -2,7 +2,7 @@
 
 use super::DEFAULT_DIR;
 use clap::Args;
-use common::approval::Consent;
+use common::approval::ConfirmOptions;
 use common::connection::Password;
 use std::num::NonZeroU16;
 use std::path::PathBuf;
@@ -20,7 +20,7 @@ pub(crate) struct Announce {
     #[arg(long, default_value = DEFAULT_DIR)]
     pub dir: PathBuf,
     #[command(flatten)]
-    pub consent: Consent,
+    pub consent: ConfirmOptions,
     #[command(flatten)]
     pub password: Password,
 }

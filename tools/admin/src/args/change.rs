@@ -1,8 +1,8 @@
 //! The arguments of `balas change …`.
 
-use super::Place;
+use super::SeedLocation;
 use clap::{Args, Subcommand};
-use common::approval::Consent;
+use common::approval::ConfirmOptions;
 use common::connection::SentinelLogin;
 use std::path::PathBuf;
 
@@ -113,9 +113,9 @@ pub(crate) struct ChangeTarget {
     #[arg(long)]
     pub no_save: bool,
     #[command(flatten)]
-    pub consent: Consent,
+    pub consent: ConfirmOptions,
     #[command(flatten)]
-    pub place: Place,
+    pub place: SeedLocation,
     #[command(flatten)]
     pub login: SentinelLogin,
 }

@@ -1,7 +1,7 @@
 //! The arguments of the commands that start and stop nodes on this machine.
 
 use clap::Args;
-use common::approval::Consent;
+use common::approval::ConfirmOptions;
 use common::connection::Password;
 use local::options::{Options, Shape, Starter};
 use std::ffi::OsString;
@@ -132,7 +132,7 @@ pub(crate) struct Up {
     #[arg(long, conflicts_with = "dry_run")]
     pub json: bool,
     #[command(flatten)]
-    pub consent: Consent,
+    pub consent: ConfirmOptions,
     #[command(flatten)]
     pub cluster: ClusterOptions,
 }
@@ -160,7 +160,7 @@ pub(crate) struct DownArgs {
     #[arg(long)]
     pub remove: bool,
     #[command(flatten)]
-    pub consent: Consent,
+    pub consent: ConfirmOptions,
 }
 
 #[derive(Args)]
@@ -175,7 +175,7 @@ pub(crate) struct FailoverTest {
     #[arg(long, default_value = DEFAULT_DIR)]
     pub dir: PathBuf,
     #[command(flatten)]
-    pub consent: Consent,
+    pub consent: ConfirmOptions,
     #[command(flatten)]
     pub password: Password,
     #[command(flatten)]
@@ -210,7 +210,7 @@ pub(crate) struct SentinelUp {
     #[arg(long, conflicts_with = "dry_run")]
     pub json: bool,
     #[command(flatten)]
-    pub consent: Consent,
+    pub consent: ConfirmOptions,
     #[command(flatten)]
     setup: NodeOptions,
     /// Run this Sentinel program instead of Balas, passing it the path to a sentinel.conf
@@ -236,5 +236,5 @@ pub(crate) struct SentinelDownArgs {
     #[arg(long)]
     pub remove: bool,
     #[command(flatten)]
-    pub consent: Consent,
+    pub consent: ConfirmOptions,
 }

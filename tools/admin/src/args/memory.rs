@@ -3,7 +3,7 @@
 use backup::args::Storage;
 use clap::Args;
 use client::Address;
-use common::connection::PlaceOptions;
+use common::connection::SeedOptions;
 use common::connection::SentinelLogin;
 use std::path::PathBuf;
 use survey::usage::{DEFAULT_SAMPLES, DEFAULT_SEPARATORS};
@@ -43,7 +43,7 @@ pub(crate) struct Memory {
     #[command(flatten)]
     pub storage: Storage,
     #[command(flatten)]
-    pub place: PlaceOptions,
+    pub place: SeedOptions,
     #[command(flatten)]
     pub login: SentinelLogin,
 }

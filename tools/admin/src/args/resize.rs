@@ -3,7 +3,7 @@
 use super::Seed;
 use clap::{Args, Subcommand, ValueEnum};
 use client::Address;
-use common::approval::Consent;
+use common::approval::ConfirmOptions;
 use common::connection::member_address;
 
 #[derive(Subcommand)]
@@ -90,7 +90,7 @@ pub(crate) struct Fix {
 #[derive(Args)]
 pub(crate) struct ResizeOptions {
     #[command(flatten)]
-    pub consent: Consent,
+    pub consent: ConfirmOptions,
     /// Move slots key by key, even between nodes that can migrate them atomically
     #[arg(long)]
     pub key_by_key: bool,

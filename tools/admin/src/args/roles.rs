@@ -2,7 +2,7 @@
 
 use super::Seed;
 use clap::Args;
-use common::approval::Consent;
+use common::approval::ConfirmOptions;
 
 #[derive(Args)]
 pub(crate) struct Failover {
@@ -13,7 +13,7 @@ pub(crate) struct Failover {
     #[arg(long, visible_alias = "wait", value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub timeout: u64,
     #[command(flatten)]
-    pub consent: Consent,
+    pub consent: ConfirmOptions,
     #[command(flatten)]
     pub seed: Seed,
 }
@@ -27,7 +27,7 @@ pub(crate) struct Recover {
     #[arg(long, value_name = "NODE", conflicts_with = "promote")]
     pub data_from: Option<String>,
     #[command(flatten)]
-    pub consent: Consent,
+    pub consent: ConfirmOptions,
     #[command(flatten)]
     pub seed: Seed,
 }
@@ -53,7 +53,7 @@ pub(crate) struct Restart {
     #[arg(long)]
     pub allow_changes: bool,
     #[command(flatten)]
-    pub consent: Consent,
+    pub consent: ConfirmOptions,
     #[command(flatten)]
     pub seed: Seed,
 }

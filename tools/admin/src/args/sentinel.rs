@@ -1,10 +1,10 @@
 //! The arguments of `balas sentinel …`.
 
 use super::local::{SentinelDownArgs, SentinelUp};
-use super::{Place, SentinelLogin};
+use super::{SeedLocation, SentinelLogin};
 use clap::{Args, Subcommand};
 use client::Address;
-use common::approval::Consent;
+use common::approval::ConfirmOptions;
 use common::connection::member_address;
 
 #[derive(Subcommand)]
@@ -36,7 +36,7 @@ pub(crate) struct SentinelSeed {
     #[arg(skip)]
     pub sentinel: Address,
     #[command(flatten)]
-    pub place: Place,
+    pub place: SeedLocation,
     #[command(flatten)]
     pub login: SentinelLogin,
 }
@@ -56,7 +56,7 @@ pub(crate) struct SentinelFailover {
     #[arg(long, value_name = "NAME")]
     pub master: Option<String>,
     #[command(flatten)]
-    pub consent: Consent,
+    pub consent: ConfirmOptions,
     #[command(flatten)]
     pub seed: SentinelSeed,
 }
@@ -70,7 +70,7 @@ pub(crate) struct SentinelRecover {
     #[arg(long, value_name = "NAME")]
     pub master: Option<String>,
     #[command(flatten)]
-    pub consent: Consent,
+    pub consent: ConfirmOptions,
     #[command(flatten)]
     pub seed: SentinelSeed,
 }

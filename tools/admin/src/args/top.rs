@@ -1,6 +1,6 @@
 //! The arguments of `balas top`. They are defined here because this crate generates the help and shell completions.
 
-use super::Place;
+use super::SeedLocation;
 use clap::{Args, ValueEnum};
 use client::Address;
 use common::connection::SentinelLogin;
@@ -24,7 +24,7 @@ pub struct Top {
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
-    pub place: Place,
+    pub place: SeedLocation,
     #[command(flatten)]
     pub login: SentinelLogin,
 }

@@ -6,7 +6,7 @@ use super::{stops, users};
 use crate::program::suggest;
 use backup::usable_bytes;
 use client::{Info, field, printable};
-use common::approval::{Data, Loss};
+use common::approval::{AffectedData, Loss};
 use common::print_line;
 use protocol::number::parse_bytes;
 use std::cell::RefCell;
@@ -119,7 +119,7 @@ fn shortage(node: &mut Node, name: &str, value: &str) -> Result<Option<MemorySho
     if policy.eq_ignore_ascii_case("noeviction") {
         return Ok(Some(MemoryShortage::RefusesWrites));
     }
-    Ok(Some(MemoryShortage::Evicts(Loss::deletion(&node.address, Data::Evicted, None))))
+    Ok(Some(MemoryShortage::Evicts(Loss::deletion(&node.address, AffectedData::Evicted, None))))
 }
 
 /// Returns `None` for an invalid value, which the node will refuse.

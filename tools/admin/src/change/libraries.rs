@@ -2,7 +2,7 @@
 
 use super::nodes::Nodes;
 use super::stages::{Stage, Step};
-use common::approval::{Data, Effect, Loss};
+use common::approval::{AffectedData, Effect, Loss};
 use std::cell::Cell;
 use std::rc::Rc;
 use survey::setup::{Setup, Topic, command, digest, rules};
@@ -26,7 +26,7 @@ pub(super) fn load(nodes: &Nodes, code: &[u8]) -> Result<Stage, Error> {
             Some(_) => "the code differs",
         };
         if is_master && old.is_some_and(|old| old != digest) {
-            let data = Data::Library(name.to_vec());
+            let data = AffectedData::Library(name.to_vec());
             stage.losses.push(Loss {
                 node: node.address.clone(),
                 effect: Effect::Overwrite,

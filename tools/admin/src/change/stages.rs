@@ -3,7 +3,7 @@
 use super::nodes::{Node, Nodes};
 use crate::args::change::ChangeTarget;
 use client::Client;
-use common::approval::{Loss, Permit, Plan};
+use common::approval::{Loss, LossPermit, Plan};
 use common::print_line;
 use std::collections::BTreeSet;
 use survey::clock::wait_for;
@@ -108,7 +108,7 @@ pub(super) fn run(
     if !at_risk.is_empty() && !target.no_save {
         plan.steps.push(include_warning(&Vec::from_iter(at_risk).join(" ")));
     }
-    let permit = Permit::of(&plan.losses);
+    let permit = LossPermit::of(&plan.losses);
     let question = prompt::is_interactive().then_some("Continue?");
     if plan.approve_asking(question, &permit, target.consent)?.is_none() {
         return Ok(());

@@ -5,7 +5,7 @@
 
 use crate::args::announce::{Announce, PortMapping};
 use client::Auth;
-use common::approval::{Permit, Plan};
+use common::approval::{LossPermit, Plan};
 use common::print_line;
 use local::folder::{Deployment, DeploymentFolder, Role};
 use operations::cluster::Member;
@@ -30,7 +30,7 @@ pub(super) fn run(args: &Announce, interrupt: &Interrupt) -> Result<(), Error> {
     let members = folder.nodes.iter().map(|node| Member::connect_checked(&node.address(), &auth));
     let mut members = members.collect::<Result<Vec<_>, _>>()?;
     let steps = ports.iter().map(|(port, mapped)| format!("Announce port {port} as {host}:{mapped}."));
-    let Some(_) = Plan::of_steps(steps).approve_briefly(&Permit::default(), args.consent)? else {
+    let Some(_) = Plan::of_steps(steps).approve_briefly(&LossPermit::default(), args.consent)? else {
         return Ok(());
     };
 

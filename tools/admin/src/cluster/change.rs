@@ -6,7 +6,7 @@ use crate::args::Seed;
 use crate::args::resize::ResizeOptions;
 use client::Address;
 use client::topology::{Node, SlotRange};
-use common::approval::{Approval, Consent, Data, Loss, Permit, Plan};
+use common::approval::{Approval, ConfirmOptions, AffectedData, Loss, LossPermit, Plan};
 use common::print_line;
 use operations::cluster::{Cluster, require_one_node};
 use operations::event::Event;
@@ -40,7 +40,7 @@ pub(super) struct ClusterOperation<'a> {
     pub cluster: Cluster,
     /// The steps and data losses awaiting the user's approval.
     pub plan: Plan,
-    pub consent: Consent,
+    pub consent: ConfirmOptions,
     /// The ID of a node that is being removed. Migrations to it are undone instead of finished.
     pub leaving: Option<String>,
     pub interrupt: &'a Interrupt,
@@ -54,7 +54,7 @@ impl<'a> ClusterOperation<'a> {
         Ok(ClusterOperation { options, ..ClusterOperation::at(&args.seed, args.consent, interrupt)? })
     }
 
-    pub(super) fn at(seed: &Seed, consent: Consent, interrupt: &'a Interrupt) -> Result<ClusterOperation<'a>, Error> {
+    pub(super) fn at(seed: &Seed, consent: ConfirmOptions, interrupt: &'a Interrupt) -> Result<ClusterOperation<'a>, Error> {
         let cluster = Cluster::enter(&seed.node, &seed.login.auth()?)?;
         Ok(ClusterOperation {
             cluster,
@@ -94,7 +94,7 @@ impl<'a> ClusterOperation<'a> {
         let question = prompt::is_interactive()
             .then_some("This completes an earlier operation and must be done first. Continue?");
         let approval =
-            std::mem::take(&mut self.plan).approve_asking(question, &Permit::default(), self.consent);
+            std::mem::take(&mut self.plan).approve_asking(question, &LossPermit::default(), self.consent);
         let Some(approval) = approval.map_err(|error| self.declined(error))? else { return Ok(()) };
         self.has_finished_earlier_run = true;
         work(self, &approval)?;
@@ -112,7 +112,7 @@ impl<'a> ClusterOperation<'a> {
     }
 
     /// Prints the plan. Returns `None` for a dry run.
-    pub(super) fn approve(&mut self, permit: &Permit) -> Result<Option<Approval>, Error> {
+    pub(super) fn approve(&mut self, permit: &LossPermit) -> Result<Option<Approval>, Error> {
         std::mem::take(&mut self.plan).approve(permit, self.consent).map_err(|error| self.declined(error))
     }
 
@@ -148,7 +148,7 @@ impl<'a> ClusterOperation<'a> {
             for &node in repair.gather_from.iter().chain(&repair.finish_to) {
                 let member = &mut self.cluster.members[node];
                 if let keys @ 1.. = keys::count(member, slots)?.into_iter().fold(0, u64::saturating_add) {
-                    self.plan.losses.push(Loss::deletion(&member.node.address, Data::Duplicates, Some(keys)));
+                    self.plan.losses.push(Loss::deletion(&member.node.address, AffectedData::Duplicates, Some(keys)));
                 }
             }
         }

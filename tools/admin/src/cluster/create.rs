@@ -5,7 +5,7 @@
 use super::{check, status};
 use crate::args::Create;
 use client::{Address, Auth};
-use common::approval::{Approval, Permit, Plan};
+use common::approval::{Approval, LossPermit, Plan};
 use common::print_line;
 use operations::cluster::{Cluster, Member, require_one_node};
 use operations::plan;
@@ -19,7 +19,7 @@ pub(super) fn run(args: &Create, interrupt: &Interrupt) -> Result<(), Error> {
     let mut draft = PlannedCluster::new(&args.nodes, usize::from(args.replicas), &args.login.auth()?)?;
     let plan = draft.plan()?;
     // The nodes have no keys, and `--replicas` asks for copies of the masters.
-    let permit = Permit::of(&plan.losses);
+    let permit = LossPermit::of(&plan.losses);
     let Some(approval) = plan.approve_briefly(&permit, args.consent)? else { return Ok(()) };
     let survey = draft.create(&approval, interrupt)?;
     print_line!("{}", status::nodes_table(&survey));

@@ -10,7 +10,7 @@ use super::{check, counter};
 use crate::args::FailoverTest;
 use client::topology::{Node, View};
 use client::{Address, Auth, Client, Router, Value};
-use common::approval::{Approval, Consent, Data, Keys, Loss, Permit, Plan};
+use common::approval::{Approval, ConfirmOptions, AffectedData, Keys, Loss, LossPermit, Plan};
 use common::{output, print_line};
 use local::folder::{Deployment, DeploymentFolder, NodeFolder, Role};
 use local::process::{self, Launcher};
@@ -167,17 +167,17 @@ impl<'a> FailoverRun<'a> {
         })
     }
 
-    fn approve(&self, consent: Consent) -> Result<Option<Approval>, Error> {
+    fn approve(&self, consent: ConfirmOptions) -> Result<Option<Approval>, Error> {
         let mut plan = Plan::of_steps([
             format!("Write temporary keys named {}:*.", self.prefix),
             format!("Kill the master {} and restart it as a replica.", self.node.address),
         ]);
         plan.losses.extend(self.loss());
-        plan.approve_briefly(&Permit::of(self.loss().as_slice()), consent)
+        plan.approve_briefly(&LossPermit::of(self.loss().as_slice()), consent)
     }
 
     fn loss(&self) -> Option<Loss> {
-        let writes = Data::LastWrites(Keys::of_slots(self.node.each_slot()));
+        let writes = AffectedData::LastWrites(Keys::of_slots(self.node.each_slot()));
         (!self.promises_no_loss).then(|| Loss::deletion(&self.node.address, writes, None))
     }
 

@@ -2,7 +2,7 @@
 
 use super::change::ClusterOperation;
 use crate::args::resize::{BalanceMetric, Rebalance};
-use common::approval::Permit;
+use common::approval::LossPermit;
 use common::print_line;
 use operations::cluster::Cluster;
 use operations::load as measured;
@@ -60,7 +60,7 @@ pub(super) fn run(args: &Rebalance, interrupt: &Interrupt) -> Result<(), Error> 
         .filter(|(master, weight)| *weight == 0.0 && !cluster.node(**master).slots.is_empty());
     let emptied: Vec<String> = emptied.map(|(&master, _)| cluster.node(master).id.clone()).collect();
     changer.plan_transfers(&masters, &plan.transfers)?;
-    let Some(approval) = changer.approve(&Permit::default())? else { return Ok(()) };
+    let Some(approval) = changer.approve(&LossPermit::default())? else { return Ok(()) };
     changer.transfer(&masters, &plan.transfers, &approval)?;
     for node in changer.cluster.nodes().filter(|node| emptied.contains(&node.id) && !node.is_master()) {
         print_line!("{} gave up its last slot and became a replica.", node.address);

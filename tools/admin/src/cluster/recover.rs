@@ -9,7 +9,7 @@
 use super::change::ClusterOperation;
 use crate::args::roles::Recover;
 use client::topology::Node;
-use common::approval::{Data, Keys, Loss, Permit, Plan};
+use common::approval::{AffectedData, Keys, Loss, LossPermit, Plan};
 use common::print_line;
 use operations::cluster::Cluster;
 use operations::plan::recovery::{self, Candidate, Link};
@@ -38,7 +38,7 @@ pub(super) fn run(args: &Recover) -> Result<(), Error> {
             outage.masters
         );
         print_line!("If a shard is unavailable, use --data-from to choose the node whose data to keep.");
-        return changer.approve(&Permit::default()).map(drop);
+        return changer.approve(&LossPermit::default()).map(drop);
     }
     check_named(&changer.cluster, &outage, &named)?;
     print_plan(&outage, &named);
@@ -97,7 +97,7 @@ fn losses(outage: &Outage, named: &[Node]) -> Vec<Loss> {
     let loss = |shard: &LostShard| {
         let keys = Keys::of_slots(shard.master.each_slot());
         let is_blank = choice(shard, named)?.is_blank(shard.master_offset);
-        let data = if is_blank { Data::Keys(keys) } else { Data::LastWrites(keys) };
+        let data = if is_blank { AffectedData::Keys(keys) } else { AffectedData::LastWrites(keys) };
         Some(Loss::deletion(&shard.master.address, data, None))
     };
     outage.shards.iter().filter_map(loss).collect()
@@ -105,12 +105,12 @@ fn losses(outage: &Outage, named: &[Node]) -> Vec<Loss> {
 
 /// Returns the permitted losses. Any promotion may lose recent writes, but only `--promote` may lose all of a shard's
 /// keys.
-fn permit(outage: &Outage, named: &[Node]) -> Permit {
-    Permit::to_delete(outage.shards.iter().map(|shard| {
+fn permit(outage: &Outage, named: &[Node]) -> LossPermit {
+    LossPermit::to_delete(outage.shards.iter().map(|shard| {
         let keys = Keys::of_slots(shard.master.each_slot());
         let is_named =
             shard.candidates.iter().any(|candidate| named.iter().any(|node| node.id == candidate.id));
-        if is_named { Data::Keys(keys) } else { Data::LastWrites(keys) }
+        if is_named { AffectedData::Keys(keys) } else { AffectedData::LastWrites(keys) }
     }))
 }
 

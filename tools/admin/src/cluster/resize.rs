@@ -7,7 +7,7 @@ use super::steps::Runner;
 use crate::args::resize::{AddNode, Fix, RemoveNode, ResizeCommand};
 use client::Address;
 use client::topology::Node;
-use common::approval::{Data, Keys, Permit};
+use common::approval::{AffectedData, Keys, LossPermit};
 use common::print_line;
 use operations::cluster::{Cluster, Member, require_one_node};
 use operations::plan::recovery;
@@ -257,7 +257,7 @@ fn fix(args: &Fix, interrupt: &Interrupt) -> Result<(), Error> {
     if repairs.is_empty() {
         print_line!("No slots need repair.");
     }
-    let permit = Permit::to_delete(args.abandon_unreachable.then(|| Data::Keys(Keys::all())));
+    let permit = LossPermit::to_delete(args.abandon_unreachable.then(|| AffectedData::Keys(Keys::all())));
     let Some(approval) = changer.approve(&permit)?.filter(|_| !repairs.is_empty()) else { return Ok(()) };
     if args.abandon_unreachable {
         // A master may have come back while we were waiting for confirmation.

@@ -13,7 +13,7 @@ use super::change::ClusterOperation;
 use crate::args::roles::Restart;
 use client::topology::Node;
 use client::{Address, Info};
-use common::approval::{Approval, Data, Keys, Loss, Permit, Plan};
+use common::approval::{Approval, AffectedData, Keys, Loss, LossPermit, Plan};
 use common::print_line;
 use local::down::loss_at_stop;
 use operations::cluster::Cluster;
@@ -57,7 +57,7 @@ pub(super) fn run(args: &Restart, interrupt: &Interrupt) -> Result<(), Error> {
     }
     rollout.require_saved()?;
     let steps = plan.steps.clone();
-    let permit = Permit::to_delete(args.allow_outage.then(|| Data::Keys(Keys::all())));
+    let permit = LossPermit::to_delete(args.allow_outage.then(|| AffectedData::Keys(Keys::all())));
     let Some(approval) = plan.approve_briefly(&permit, args.consent)? else { return Ok(()) };
     for (step, node) in steps.iter().zip(&nodes) {
         print_line!("{step}");

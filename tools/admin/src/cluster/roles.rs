@@ -4,7 +4,7 @@
 use super::change::ClusterOperation;
 use crate::args::roles::Failover;
 use client::topology::{Node, View};
-use common::approval::{Permit, Plan};
+use common::approval::{LossPermit, Plan};
 use common::print_line;
 use operations::{handover, steady};
 use survey::table::{Align, Table};
@@ -29,7 +29,7 @@ pub(super) fn failover(args: &Failover, interrupt: &Interrupt) -> Result<(), Err
     let new = new.ok_or_else(|| Error::refused(&old.address, "has no reachable replica"))?.clone();
     changer.wait_at_most(timeout_ms, handover::obstacle)?;
     changer.plan.steps.push(step(&old, &new));
-    let Some(_) = changer.approve(&Permit::default())? else { return Ok(()) };
+    let Some(_) = changer.approve(&LossPermit::default())? else { return Ok(()) };
     replace(&mut changer, &old, &new, timeout_ms)?;
     print_line!("{} is the master, and all nodes agree.", new.address);
     Ok(())
@@ -53,7 +53,7 @@ pub(super) fn run(changer: &mut ClusterOperation<'_>) -> Result<(), Error> {
     print_line!("{table}");
     let handovers = || old.iter().zip(&new).filter(|(old, new)| old.id != new.id);
     let plan = Plan::of_steps(handovers().map(|(old, new)| step(old, new)));
-    let Some(_) = plan.approve_briefly(&Permit::default(), changer.consent)? else { return Ok(()) };
+    let Some(_) = plan.approve_briefly(&LossPermit::default(), changer.consent)? else { return Ok(()) };
     for (old, new) in handovers() {
         print_line!("{}", step(old, new));
         replace(changer, old, new, steady::PATIENCE_MS)?;

@@ -3,7 +3,7 @@
 use super::check;
 use crate::args::Test;
 use client::{Auth, Client, Router, Value};
-use common::approval::{Permit, Plan};
+use common::approval::{LossPermit, Plan};
 use common::print_line;
 use protocol::SLOT_COUNT;
 use serde_json::json;
@@ -49,7 +49,7 @@ pub(super) fn run(args: &Test) -> Result<(), Error> {
     // Each run has its own keys. They expire, in case the run is killed before it deletes them.
     let prefix = format!("balas:test:{}", std::process::id());
     let plan = Plan::of_steps([format!("Write, read and delete temporary keys named {prefix}:*.")]);
-    let Some(_) = plan.approve_briefly(&Permit::default(), args.consent)? else { return Ok(()) };
+    let Some(_) = plan.approve_briefly(&LossPermit::default(), args.consent)? else { return Ok(()) };
     let mut score = CheckResults { is_json: args.json, checks: Vec::new(), failed: 0 };
 
     score.say("Connectivity");

@@ -4,7 +4,7 @@ use super::align::SettingsCopyPlan;
 use super::change::ClusterOperation;
 use client::topology::Node;
 use client::{Address, Client, MasterLink};
-use common::approval::{Approval, Permit};
+use common::approval::{Approval, LossPermit};
 use common::print_line;
 use operations::cluster::Cluster;
 use operations::job::Goal;
@@ -62,7 +62,7 @@ impl Runner<'_, '_> {
     }
 
     /// Adds a step's description and data losses to the plan.
-    fn describe(&mut self, step: &Step, permit: &mut Permit) -> Result<(), Error> {
+    fn describe(&mut self, step: &Step, permit: &mut LossPermit) -> Result<(), Error> {
         let subject = self.subject;
         let name = self.name;
         let is_new = self.is_new();
@@ -73,7 +73,7 @@ impl Runner<'_, '_> {
                 plan.steps.push(format!("Add {name} to the cluster."));
                 let [new, source] = cluster.pair(subject, master.unwrap_or(0));
                 let libraries = losses::of_libraries(new, source, master.is_some())?;
-                *permit = Permit::of(&libraries);
+                *permit = LossPermit::of(&libraries);
                 plan.losses.extend(libraries.into_iter().chain(losses::of_dataset(cluster, subject)?));
             }
             Step::Join { .. } | Step::AwaitReplicas { .. } => {}

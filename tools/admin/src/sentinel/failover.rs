@@ -10,7 +10,7 @@ use super::handover::{self, CompletedFailover, Handover, FailoverMethod};
 use super::writer::{MasterLookup, Target, Writer};
 use crate::args::{SentinelFailover, SentinelFailoverTest};
 use client::Address;
-use common::approval::{Approval, Data, Keys, Loss, Permit, Plan};
+use common::approval::{Approval, AffectedData, Keys, Loss, LossPermit, Plan};
 use common::{output, print_line, problems};
 use serde_json::json;
 use std::io::IsTerminal;
@@ -32,7 +32,7 @@ pub(super) fn run(args: &SentinelFailover, interrupt: &Interrupt) -> Result<(), 
     let mut plan = Plan::of_steps([format!("Replace the master of {name}, {old}, with a replica.")]);
     plan.steps.extend(method.warning());
     let question = (method.warning().is_some() && prompt::is_interactive()).then_some("Continue?");
-    let Some(approval) = plan.approve_asking(question, &Permit::default(), args.consent)? else {
+    let Some(approval) = plan.approve_asking(question, &LossPermit::default(), args.consent)? else {
         return Ok(());
     };
     let handover = Handover { name: &name, old: &old, seed, logins: &logins, method };
@@ -100,12 +100,12 @@ fn approve(
         return Err(Error::Usage("pass --yes to confirm".into()));
     }
     let mut plan = Plan::of_steps([step].into_iter().chain(method.warning()));
-    let writes = args.no_pause.then(|| Data::LastWrites(Keys::all()));
+    let writes = args.no_pause.then(|| AffectedData::LastWrites(Keys::all()));
     if let Some(writes) = &writes {
         plan.steps.push("Up to ten seconds of writes from any client may be lost.".into());
         plan.losses.push(Loss::deletion(master, writes.clone(), None));
     }
-    plan.approve_asking(Some("Continue?"), &Permit::to_delete(writes), consent)
+    plan.approve_asking(Some("Continue?"), &LossPermit::to_delete(writes), consent)
 }
 
 /// Prints the results. Lost writes are an error.

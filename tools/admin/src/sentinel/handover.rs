@@ -13,7 +13,7 @@
 use super::check;
 use super::writer::master_address;
 use client::{Address, Client, Info, Timeouts, printable};
-use common::approval::{Approval, Data, Keys, Loss};
+use common::approval::{Approval, AffectedData, Keys, Loss};
 use common::print_line;
 use operations::replicas;
 use std::time::Duration;
@@ -115,7 +115,7 @@ impl Handover<'_> {
             FailoverMethod::Coordinated { .. } => self.coordinate(sentinel, interrupt)?,
             FailoverMethod::Paused(_) => self.pause_and_force(sentinel, interrupt)?,
             FailoverMethod::Forced => {
-                approval.require(&[Loss::deletion(self.old, Data::LastWrites(Keys::all()), None)])?;
+                approval.require(&[Loss::deletion(self.old, AffectedData::LastWrites(Keys::all()), None)])?;
                 sentinel.request(&["SENTINEL", "FAILOVER", self.name])?;
                 let outcome = wait_for("a new master", TIMEOUT_MS, interrupt, || self.outcome(sentinel))?;
                 self.require_promotion(outcome, address)?

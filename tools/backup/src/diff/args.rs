@@ -143,7 +143,7 @@ side_options!(SideBOptions, "b-", "B");
 impl Args {
     /// Returns the settings of each side that is an address.
     pub(super) fn servers(&self) -> [Option<SideSettings>; 2] {
-        let [a, b] = [&self.first, &self.second].map(|path| common::connection::Place::address_in(path));
+        let [a, b] = [&self.first, &self.second].map(|path| common::connection::SeedLocation::address_in(path));
         [a.map(|uri| self.of_a.over(uri)), b.map(|uri| self.of_b.over(uri))]
     }
 }

@@ -5,7 +5,7 @@ use super::indexes::Indexes;
 use super::libraries::Libraries;
 use super::target::Target;
 use super::{Job, Mode};
-use common::approval::{Data, Effect, Loss, Permit, Plan};
+use common::approval::{AffectedData, Effect, Loss, LossPermit, Plan};
 use common::progress::counted;
 use survey::Error;
 
@@ -66,7 +66,7 @@ impl Changes {
                 (!keys.slots.is_empty()).then_some(Loss {
                     node,
                     effect,
-                    data: Data::Keys(keys),
+                    data: AffectedData::Keys(keys),
                     keys: Some(count),
                 })
             };
@@ -76,12 +76,12 @@ impl Changes {
         losses
     }
 
-    pub(super) fn permit(&self, job: &Job) -> Permit {
-        let keys = Data::Keys(job.scope.keys_in(&job.scope.slots));
+    pub(super) fn permit(&self, job: &Job) -> LossPermit {
+        let keys = AffectedData::Keys(job.scope.keys_in(&job.scope.slots));
         let mut allowed = Vec::from_iter(self.effect(job).map(|effect| (effect, keys)));
         if job.scope.is_whole {
             let names = job.contents.libraries.keys();
-            allowed.extend(names.map(|name| (Effect::Overwrite, Data::Library(name.clone()))));
+            allowed.extend(names.map(|name| (Effect::Overwrite, AffectedData::Library(name.clone()))));
         }
         if job.replaces_documents() {
             allowed.extend(self.indexes.lost().map(|index| (Effect::Delete, index)));
@@ -92,6 +92,6 @@ impl Changes {
         } else {
             "Pass --replace to use the definitions in the files, or --merge to keep the target's"
         };
-        Permit { allowed, advice }
+        LossPermit { allowed, advice }
     }
 }

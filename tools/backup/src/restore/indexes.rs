@@ -5,7 +5,7 @@ use super::target::Target;
 use super::{Job, Mode};
 use crate::index_info;
 use client::{Value, field, printable};
-use common::approval::{Approval, Data, Effect, Loss, Plan};
+use common::approval::{Approval, AffectedData, Effect, Loss, Plan};
 use common::print_line;
 use persistence::index_catalog::{Catalog, Kind};
 use persistence::rdb::Recipient;
@@ -148,7 +148,7 @@ impl Indexes {
         !self.present.contains_key(name)
     }
 
-    pub(super) fn lost(&self) -> impl Iterator<Item = Data> {
+    pub(super) fn lost(&self) -> impl Iterator<Item = AffectedData> {
         self.losses.iter().map(|loss| loss.data.clone())
     }
 
@@ -177,7 +177,7 @@ impl Indexes {
         }
         let mut kept = BTreeSet::from_iter(self.present.keys().map(Vec::as_slice));
         for loss in &self.losses {
-            if let Data::Index { name, .. } = &loss.data {
+            if let AffectedData::Index { name, .. } = &loss.data {
                 kept.remove(name.as_slice());
                 // Dropping a TEMPORARY index would delete its keys. Valkey has neither such indexes nor this option.
                 if call(target, &[b"FT.DROPINDEX", name, b"_FORCEKEEPDOCS"])?.is_err() {
@@ -267,7 +267,7 @@ fn replaced_aliases(target: &mut Target, job: &Job) -> Result<Vec<Loss>, Error> 
             let saved = record.words.first().filter(|_| kind == Kind::Alias);
             if resolve(target, name)?.is_some_and(|index| index != name && Some(&index) != saved) {
                 let node = target.masters[0].address().clone();
-                let data = Data::Alias(name.to_vec());
+                let data = AffectedData::Alias(name.to_vec());
                 losses.push(Loss { node, effect: Effect::Overwrite, data, keys: None });
             }
         }
@@ -289,8 +289,8 @@ fn is_forbidden(error: &Error) -> bool {
     matches!(error, Error::Node(error) if error.cause.code() == "NOPERM")
 }
 
-fn data(name: &[u8]) -> Data {
-    Data::Index { db: 0, name: name.to_vec() }
+fn data(name: &[u8]) -> AffectedData {
+    AffectedData::Index { db: 0, name: name.to_vec() }
 }
 
 fn with_words<'w>(first: &[&'w [u8]], words: &'w [Vec<u8>]) -> Vec<&'w [u8]> {

@@ -3,7 +3,7 @@
 use super::Job;
 use super::target::{Master, Target};
 use client::printable;
-use common::approval::{Approval, Data, Effect, Loss, Plan};
+use common::approval::{Approval, AffectedData, Effect, Loss, Plan};
 use persistence::rdb::functions;
 use protocol::slot_set::SlotSet;
 use survey::Error;
@@ -42,7 +42,7 @@ impl Libraries {
                     break;
                 }
                 let node = master.address().clone();
-                let data = Data::Library(name.clone());
+                let data = AffectedData::Library(name.clone());
                 libraries.losses.push(Loss { node, effect: Effect::Overwrite, data, keys: None });
             }
             libraries.codes.push(code.clone());

@@ -31,7 +31,7 @@ use crate::series;
 use changes::Changes;
 use checkpoint::Checkpoint;
 use client::RestoreState;
-use common::approval::{Approval, Data, Effect, Loss, Permit, Plan};
+use common::approval::{Approval, AffectedData, Effect, Loss, LossPermit, Plan};
 use common::progress::counted;
 use common::{print_error, print_line};
 use protocol::Slot;
@@ -122,7 +122,7 @@ impl Job {
     fn require(&self, target: &Target, effect: Effect, approval: &Approval) -> Result<(), Error> {
         for master in target.masters.iter().filter(|master| master.slots.count_common(&self.scope.slots) > 0)
         {
-            let data = Data::Keys(self.scope.keys_in(&self.scope.slots.and(&master.slots)));
+            let data = AffectedData::Keys(self.scope.keys_in(&self.scope.slots.and(&master.slots)));
             approval.require(&[Loss { node: master.address().clone(), effect, data, keys: None }])?;
         }
         Ok(())
@@ -267,7 +267,7 @@ fn abandon(args: &Restore) -> Result<(), Error> {
     } else {
         "Abandons the unfinished restore. Keys are left unchanged."
     };
-    if Plan::of_steps([step.into()]).approve(&Permit::of(&[]), args.consent)?.is_some() {
+    if Plan::of_steps([step.into()]).approve(&LossPermit::of(&[]), args.consent)?.is_some() {
         earlier.iter().try_for_each(|found| raised_limit::set_back(&target, &found.limits))?;
         Checkpoint::remove(&mut target, |_| true)?;
         target.wait_for_replicas()?;

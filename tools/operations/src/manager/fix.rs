@@ -9,7 +9,7 @@ use crate::mover::Mover;
 use crate::plan::repair::{Holder, Repair, repair};
 use crate::{losses, repairer, steady};
 use client::topology::SlotRange;
-use common::approval::{Data, Keys, Permit, Plan};
+use common::approval::{AffectedData, Keys, LossPermit, Plan};
 use common::print_line;
 use std::collections::BTreeMap;
 use survey::{Error, Interrupt, prompt};
@@ -60,9 +60,9 @@ fn require_all_masters(session: &Session, cluster: &mut Cluster, subject: &str) 
 
 /// Carries out a plan, and returns the number of keys that have moved.
 fn carry_out(session: &Session, cluster: &mut Cluster, plan: &Repair, slots: &[u16]) -> Result<usize, Error> {
-    let permit = Permit {
+    let permit = LossPermit {
         advice: "--cluster-fix-with-unreachable-masters gives these keys up",
-        ..Permit::to_delete(session.options.fix_with_unreachable_masters.then(|| Data::Keys(Keys::all())))
+        ..LossPermit::to_delete(session.options.fix_with_unreachable_masters.then(|| AffectedData::Keys(Keys::all())))
     };
     let approval =
         &Plan { losses: losses::of_repair(cluster, slots), ..Plan::default() }.approve_silently(&permit)?;
