@@ -9,8 +9,8 @@
 mod nodes;
 
 use crate::directives::{Directive, Directives, describe};
-use crate::folder::{ACL_FILE, LOG_FILE, Record};
-use crate::options::{Counts, Options, Shape, Starter};
+use crate::folder::{ACL_FILE, LOG_FILE, CreationRecord};
+use crate::options::{NodeCounts, Options, Topology, StartCommand};
 use crate::{certificates, conf};
 use config::reader::{Origin, Reader};
 use config::text_file::{self, Syntax};
@@ -20,9 +20,9 @@ use std::path::Path;
 use survey::{Error, is_loopback};
 
 /// The settings that all nodes of a new deployment share.
-pub struct Blueprint<'a> {
+pub struct DeploymentTemplate<'a> {
     pub options: &'a Options,
-    counts: Counts,
+    counts: NodeCounts,
     servers: Directives,
     /// The `sentinel` lines of the user.
     for_sentinels: Vec<Directive>,
@@ -34,23 +34,23 @@ pub struct Blueprint<'a> {
     sentinels_share_bind: bool,
     /// The first node's port, or `None` to pick free ports.
     first_port: Option<u16>,
-    pub record: Record,
+    pub record: CreationRecord,
     /// Notes about the settings, to be shown to the user.
     pub notes: Vec<String>,
 }
 
-impl<'a> Blueprint<'a> {
-    pub fn new(options: &'a Options) -> Result<Blueprint<'a>, Error> {
+impl<'a> DeploymentTemplate<'a> {
+    pub fn new(options: &'a Options) -> Result<DeploymentTemplate<'a>, Error> {
         let counts = options.counts()?;
         let mut servers = options.directives()?;
         let record =
-            Record { masters: counts.masters, settings: servers.list.iter().map(Directive::text).collect() };
+            CreationRecord { masters: counts.masters, settings: servers.list.iter().map(Directive::text).collect() };
         let notes = servers.list.iter().filter_map(|line| line.source.as_ref()?.0.warning()).collect();
         let for_sentinels = servers.list.extract_if(.., |line| line.name == "sentinel").collect();
         if options.config.is_none() {
             servers.list.splice(..0, conf::of_servers(options, counts).list);
         }
-        let mut blueprint = Blueprint {
+        let mut blueprint = DeploymentTemplate {
             options,
             counts,
             servers,
@@ -83,7 +83,7 @@ impl<'a> Blueprint<'a> {
     fn reject(&mut self, name: &str, reason: &str) -> Result<(), Error> {
         if let Some((place, origin)) = self.servers.last(name).and_then(|line| line.source.as_ref()) {
             let place = describe(place);
-            let is_setting_of_test = self.options.starter == Starter::Control && place == "--set";
+            let is_setting_of_test = self.options.starter == StartCommand::Control && place == "--set";
             if *origin == Origin::Arguments && !is_setting_of_test {
                 return Err(Error::Usage(format!("{place}: '{name}' cannot be used: {reason}")));
             }
@@ -159,25 +159,25 @@ impl<'a> Blueprint<'a> {
     fn choose_roles(&mut self) -> Result<(), Error> {
         let Options { shape, starter, sync, min_sync_replicas, .. } = *self.options;
         match shape {
-            Shape::Cluster => self.require(
+            Topology::Cluster => self.require(
                 "cluster-enabled",
                 "yes",
                 "this is a cluster. Pass --standalone for a single server",
             )?,
             // A test may form a cluster of single servers.
-            Shape::Server if starter != Starter::Up => {}
+            Topology::Server if starter != StartCommand::Up => {}
             _ => self.require("cluster-enabled", "no", "this is not a cluster")?,
         }
-        if shape != Shape::Server {
+        if shape != Topology::Server {
             self.reject("replicaof", "this command chooses the masters")?;
         }
-        if shape != Shape::SentinelGroup && !self.for_sentinels.is_empty() {
+        if shape != Topology::SentinelGroup && !self.for_sentinels.is_empty() {
             return Err(Error::Usage("a setting that starts with 'sentinel' requires Sentinels".into()));
         }
-        if shape == Shape::SentinelGroup && self.servers.is("replica-priority", "0") {
+        if shape == Topology::SentinelGroup && self.servers.is("replica-priority", "0") {
             self.reject("replica-priority", "with 0 on all replicas, failover is impossible")?;
         }
-        if shape == Shape::SentinelGroup && self.servers.is("replica-announced", "no") {
+        if shape == Topology::SentinelGroup && self.servers.is("replica-announced", "no") {
             self.reject("replica-announced", "the Sentinels must list the replicas")?;
         }
         if sync {
@@ -187,7 +187,7 @@ impl<'a> Blueprint<'a> {
             self.require("min-sync-replicas", &count.to_string(), "--min-sync-replicas overrides it")?;
         }
         // A Redis cluster node would make the same change, with a warning. Valkey keeps the value.
-        let has_one_database = shape == Shape::Cluster
+        let has_one_database = shape == Topology::Cluster
             && self.options.server.is_none()
             && !self.servers.is("server-identity", "valkey")
             && self.servers.value("cluster-databases").is_none();
@@ -213,7 +213,7 @@ impl<'a> Blueprint<'a> {
         if replicates_as_default && self.servers.value("masterauth") == self.servers.value("requirepass") {
             self.servers.remove("masterauth");
         }
-        if replicates_as_default && self.options.shape != Shape::Server && !self.is_from_option("masterauth")
+        if replicates_as_default && self.options.shape != Topology::Server && !self.is_from_option("masterauth")
         {
             self.require("masterauth", &password, "the replicas authenticate with their master's password")?;
         }
@@ -241,7 +241,7 @@ impl<'a> Blueprint<'a> {
         // password.
         self.servers.set_default("protected-mode", "yes");
         // A test may be exercising protected mode itself.
-        let is_setting_of_test = self.options.starter == Starter::Control
+        let is_setting_of_test = self.options.starter == StartCommand::Control
             && self.options.bind.is_none()
             && self.is_from_option("bind");
         let may_be_public = self.servers.value("requirepass").is_some()
@@ -267,7 +267,7 @@ impl<'a> Blueprint<'a> {
         }
         // The bus listens on the same addresses, and does not ask for the password.
         let opens_bus =
-            self.options.shape == Shape::Cluster && self.options.bind.is_some_and(|ip| !ip.is_loopback());
+            self.options.shape == Topology::Cluster && self.options.bind.is_some_and(|ip| !ip.is_loopback());
         if let Some(password) = self.servers.value("requirepass").filter(|_| opens_bus) {
             self.servers.set_default("cluster-secret", &password);
         }
@@ -288,7 +288,7 @@ impl<'a> Blueprint<'a> {
             has(&[host]) || host.parse().is_ok_and(is_local)
         };
         for name in ["cluster-announce-ip", "replica-announce-ip"] {
-            if self.options.shape != Shape::Server
+            if self.options.shape != Topology::Server
                 && self.servers.value(name).is_some_and(|host| !is_own(&host))
             {
                 self.reject(name, "the nodes do not listen on this address. Use --announce to set the host that cluster clients see")?;
@@ -300,7 +300,7 @@ impl<'a> Blueprint<'a> {
     fn choose_port(&mut self) -> Result<(), Error> {
         let Options { shape, starter, port, tls, .. } = *self.options;
         let links: &[&str] =
-            if shape == Shape::Cluster { &["tls-cluster", "tls-replication"] } else { &["tls-replication"] };
+            if shape == Topology::Cluster { &["tls-cluster", "tls-replication"] } else { &["tls-replication"] };
         let has_tls_port = self.servers.port("tls-port").is_some();
         self.uses_tls =
             tls || has_tls_port && (self.servers.is("port", "0") || self.servers.is(links[0], "yes"));
@@ -311,9 +311,9 @@ impl<'a> Blueprint<'a> {
         if !self.uses_tls && self.servers.is("port", "0") {
             self.reject("port", "each node needs a port. --port 0 chooses free ones")?;
         }
-        let usual = (starter == Starter::Up).then_some(if shape == Shape::Cluster { 7000 } else { 6379 });
+        let usual = (starter == StartCommand::Up).then_some(if shape == Topology::Cluster { 7000 } else { 6379 });
         // Almost every config file sets a port, but scripts rely on the default ports and parallel runs on free ones.
-        let takes_port_of_file = (starter, shape) == (Starter::Up, Shape::Server) || self.uses_tls && !tls;
+        let takes_port_of_file = (starter, shape) == (StartCommand::Up, Topology::Server) || self.uses_tls && !tls;
         let differs = self.servers.port(name).is_some_and(|given| Some(given) != port.or(usual));
         if differs && !takes_port_of_file && !self.is_from_option(name) {
             self.reject(
@@ -330,7 +330,7 @@ impl<'a> Blueprint<'a> {
             self.servers.set_default("port", "0");
             self.servers.set_default("tls-replication", "yes");
         }
-        if shape == Shape::Server {
+        if shape == Topology::Server {
             return Ok(());
         }
         let (choice, reason) =

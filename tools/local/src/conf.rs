@@ -1,7 +1,7 @@
 //! The built-in settings of local deployments.
 
 use crate::directives::Directives;
-use crate::options::{Counts, Options, Shape, Starter};
+use crate::options::{NodeCounts, Options, Topology, StartCommand};
 
 /// The name under which Sentinels monitor the master.
 pub const MASTER_NAME: &str = "mymaster";
@@ -65,10 +65,10 @@ cluster-ping-interval 250
 const CONTROLLED_FAILOVER_TIMEOUT_MS: &str = "5000";
 
 /// Returns the settings that `--config` replaces.
-pub(crate) fn of_servers(options: &Options, counts: Counts) -> Directives {
+pub(crate) fn of_servers(options: &Options, counts: NodeCounts) -> Directives {
     let mut directives = Directives::built_in(match (options.starter, options.shape) {
-        (Starter::Control, _) => CONTROLLED,
-        (_, Shape::Cluster) => DEVELOPERS,
+        (StartCommand::Control, _) => CONTROLLED,
+        (_, Topology::Cluster) => DEVELOPERS,
         _ => MONITORED,
     });
     if counts.servers <= 2 {
@@ -79,14 +79,14 @@ pub(crate) fn of_servers(options: &Options, counts: Counts) -> Directives {
 }
 
 /// Returns the settings of a Sentinel that monitors the server on port `master`.
-pub(crate) fn of_sentinels(starter: Starter, master: u16, quorum: u16) -> Directives {
+pub(crate) fn of_sentinels(starter: StartCommand, master: u16, quorum: u16) -> Directives {
     let mut directives = Directives::default();
     directives
         .add("sentinel", &["monitor", MASTER_NAME, "127.0.0.1", &master.to_string(), &quorum.to_string()]);
     for (name, value) in SENTINEL_OPTIONS {
         directives.add("sentinel", &[name, MASTER_NAME, value]);
     }
-    if starter == Starter::Control {
+    if starter == StartCommand::Control {
         directives.add("sentinel", &["failover-timeout", MASTER_NAME, CONTROLLED_FAILOVER_TIMEOUT_MS]);
     }
     directives
@@ -131,7 +131,7 @@ mod tests {
         for name in ["master", "replica"] {
             assert_eq!(directives(&read(name)), directives(MONITORED), "{name}");
         }
-        let ours = of_sentinels(Starter::Up, 6379, 2).text();
+        let ours = of_sentinels(StartCommand::Up, 6379, 2).text();
         let lines = |text: &str| -> Vec<String> {
             text.lines().filter(|line| line.starts_with("sentinel ")).map(str::to_owned).collect()
         };

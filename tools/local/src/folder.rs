@@ -8,7 +8,7 @@
 //!          /output.log   the output of the process since its last start
 //!          /users.acl    a copy of the `aclfile`
 //!          /nodes.conf, dump.rdb, appendonlydir/
-//!     /created-with     the `Record`. It can be missing
+//!     /created-with     the `CreationRecord`. It can be missing
 //!     /tls/             certificates, if the deployment was created with `--tls`
 //! ```
 
@@ -42,7 +42,7 @@ pub enum Deployment {
 }
 
 /// The phrases that messages use to refer to a deployment.
-pub struct Words {
+pub struct MessagePhrases {
     /// The subcommand of `balas`.
     pub tool: &'static str,
     pub noun: &'static str,
@@ -59,7 +59,7 @@ pub struct Words {
     pub has_its: &'static str,
 }
 
-impl Words {
+impl MessagePhrases {
     /// Formats a node count, such as `1 node` or `5 servers and Sentinels`.
     pub(crate) fn count(&self, nodes: usize) -> String {
         counted(nodes as u64, self.node, self.nodes)
@@ -68,14 +68,14 @@ impl Words {
 
 impl Deployment {
     #[rustfmt::skip]
-    pub fn words(self) -> Words {
+    pub fn words(self) -> MessagePhrases {
         match self {
-            Deployment::Cluster => Words {
+            Deployment::Cluster => MessagePhrases {
                 tool: "cluster", noun: "cluster", node: "node", nodes: "nodes", no_node: "No node in",
                 subject: "the cluster", object: "this cluster", pronoun: "it", it_keeps: "It keeps",
                 content: "a cluster", has_its: "has its",
             },
-            Deployment::Sentinel => Words {
+            Deployment::Sentinel => MessagePhrases {
                 tool: "sentinel", noun: "deployment", node: "node", nodes: "servers and Sentinels", no_node: "Nothing in",
                 subject: "they", object: "them", pronoun: "them", it_keeps: "They keep",
                 content: "servers", has_its: "have their",
@@ -200,7 +200,7 @@ pub struct NewNode {
 
 /// The settings that a deployment was created with, so that the same command can resume it. The file's first line is
 /// `masters`.
-pub struct Record {
+pub struct CreationRecord {
     pub masters: u16,
     /// The directives of the user.
     pub settings: Vec<String>,
@@ -254,24 +254,24 @@ impl DeploymentFolder {
         }
     }
 
-    pub fn words(&self) -> Words {
+    pub fn words(&self) -> MessagePhrases {
         let words = self.deployment().words();
         if self.nodes[0].role != Role::Standalone {
             return words;
         }
-        Words { node: "server", subject: "the server", object: "this server", content: "a server", ..words }
+        MessagePhrases { node: "server", subject: "the server", object: "this server", content: "a server", ..words }
     }
 
-    pub fn record(&self) -> Option<Record> {
+    pub fn record(&self) -> Option<CreationRecord> {
         let text = fs::read_to_string(self.path.join(RECORD_FILE)).ok()?;
         let mut lines = text.lines();
-        Some(Record { masters: lines.next()?.parse().ok()?, settings: lines.map(str::to_owned).collect() })
+        Some(CreationRecord { masters: lines.next()?.parse().ok()?, settings: lines.map(str::to_owned).collect() })
     }
 
     /// Like [`DeploymentFolder::find`], but a folder without nodes is an error.
     pub fn open(path: &Path, wanted: Deployment) -> Result<DeploymentFolder, Error> {
         DeploymentFolder::find(path, wanted)?.ok_or_else(|| {
-            let Words { noun, tool, .. } = wanted.words();
+            let MessagePhrases { noun, tool, .. } = wanted.words();
             Error::Usage(format!("{} holds no {noun} created by 'balas {tool} up'", path.display()))
         })
     }
@@ -280,7 +280,7 @@ impl DeploymentFolder {
     pub fn create(
         path: &Path,
         nodes: &[NewNode],
-        record: &Record,
+        record: &CreationRecord,
         has_tls: bool,
     ) -> Result<DeploymentFolder, Error> {
         let mut folder = DeploymentFolder { path: path.to_owned(), nodes: Vec::new(), created: Vec::new() };
@@ -288,7 +288,7 @@ impl DeploymentFolder {
         Ok(folder)
     }
 
-    fn create_nodes(&mut self, nodes: &[NewNode], record: &Record, has_tls: bool) -> Result<(), Error> {
+    fn create_nodes(&mut self, nodes: &[NewNode], record: &CreationRecord, has_tls: bool) -> Result<(), Error> {
         if !self.path.exists() {
             let create = fs::create_dir_all(&self.path);
             create.map_err(|error| Error::file("create", &self.path, error))?;

@@ -1,7 +1,7 @@
 //! The options for a local deployment, and the check that an existing deployment matches them.
 
 use crate::directives::{Directive, Directives};
-use crate::folder::{Deployment, DeploymentFolder, Role, Words};
+use crate::folder::{Deployment, DeploymentFolder, Role, MessagePhrases};
 use config::quoted;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -15,39 +15,39 @@ const DEFAULT_SHARDS: u16 = MASTERS_MIN as u16;
 const DEFAULT_MONITORED_REPLICAS: u16 = 2;
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub enum Shape {
+pub enum Topology {
     Server,
     #[default]
     Cluster,
     SentinelGroup,
 }
 
-impl Shape {
-    pub fn of(folder: &DeploymentFolder) -> Shape {
+impl Topology {
+    pub fn of(folder: &DeploymentFolder) -> Topology {
         match folder.nodes[0].role {
-            Role::Standalone => Shape::Server,
-            Role::ClusterNode => Shape::Cluster,
-            Role::Server | Role::Sentinel => Shape::SentinelGroup,
+            Role::Standalone => Topology::Server,
+            Role::ClusterNode => Topology::Cluster,
+            Role::Server | Role::Sentinel => Topology::SentinelGroup,
         }
     }
 
     /// Returns the role of the nodes with data.
     pub fn role(self) -> Role {
         match self {
-            Shape::Server => Role::Standalone,
-            Shape::Cluster => Role::ClusterNode,
-            Shape::SentinelGroup => Role::Server,
+            Topology::Server => Role::Standalone,
+            Topology::Cluster => Role::ClusterNode,
+            Topology::SentinelGroup => Role::Server,
         }
     }
 
     pub fn deployment(self) -> Deployment {
-        if self == Shape::SentinelGroup { Deployment::Sentinel } else { Deployment::Cluster }
+        if self == Topology::SentinelGroup { Deployment::Sentinel } else { Deployment::Cluster }
     }
 }
 
 /// The command that starts the nodes. It decides their default ports and settings.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-pub enum Starter {
+pub enum StartCommand {
     #[default]
     Up,
     Run,
@@ -57,8 +57,8 @@ pub enum Starter {
 /// The options for a local deployment. Fields are named after the command-line options.
 #[derive(Default)]
 pub struct Options {
-    pub starter: Starter,
-    pub shape: Shape,
+    pub starter: StartCommand,
+    pub shape: Topology,
     pub nodes: Option<u16>,
     pub shards: Option<u16>,
     pub replicas: Option<u16>,
@@ -80,7 +80,7 @@ pub struct Options {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Counts {
+pub struct NodeCounts {
     pub servers: u16,
     pub masters: u16,
     pub sentinels: u16,
@@ -88,16 +88,16 @@ pub struct Counts {
 
 impl Options {
     /// Returns the node counts, deriving any unspecified ones from the rest.
-    pub fn counts(&self) -> Result<Counts, Error> {
+    pub fn counts(&self) -> Result<NodeCounts, Error> {
         match self.shape {
-            Shape::Server => Ok(Counts { servers: 1, masters: 1, sentinels: 0 }),
-            Shape::Cluster => self.cluster_counts(self.nodes),
-            Shape::SentinelGroup => self.group_counts(),
+            Topology::Server => Ok(NodeCounts { servers: 1, masters: 1, sentinels: 0 }),
+            Topology::Cluster => self.cluster_counts(self.nodes),
+            Topology::SentinelGroup => self.group_counts(),
         }
     }
 
     /// Returns the node counts for a cluster, given its total size if known.
-    pub fn cluster_counts(&self, nodes: Option<u16>) -> Result<Counts, Error> {
+    pub fn cluster_counts(&self, nodes: Option<u16>) -> Result<NodeCounts, Error> {
         let per_shard = match (self.replicas, nodes, self.shards) {
             (Some(replicas), ..) => replicas.saturating_add(1),
             (None, Some(nodes), Some(shards)) => nodes.checked_div(shards).unwrap_or(0).max(1),
@@ -121,10 +121,10 @@ impl Options {
                 "--min-sync-replicas {count} requires at least --replicas {count}"
             )));
         }
-        Ok(Counts { servers, masters, sentinels: 0 })
+        Ok(NodeCounts { servers, masters, sentinels: 0 })
     }
 
-    fn group_counts(&self) -> Result<Counts, Error> {
+    fn group_counts(&self) -> Result<NodeCounts, Error> {
         let replicas = self.replicas.unwrap_or(DEFAULT_MONITORED_REPLICAS);
         let sentinels = self.sentinels.unwrap_or(SENTINELS_MIN as u16);
         if replicas == 0 {
@@ -135,7 +135,7 @@ impl Options {
                 "the number of Sentinels must be odd and at least {SENTINELS_MIN}, not {sentinels}"
             )));
         }
-        Ok(Counts { servers: replicas.saturating_add(1), masters: 1, sentinels })
+        Ok(NodeCounts { servers: replicas.saturating_add(1), masters: 1, sentinels })
     }
 
     /// Returns the directives of `--config`, `--set`, `--bind` and `--announce`.
@@ -151,7 +151,7 @@ impl Options {
 
     /// Fails if the options conflict with an existing deployment. The options that created it always match.
     pub(crate) fn require_match(&self, folder: &DeploymentFolder) -> Result<(), Error> {
-        let Words { content, has_its, pronoun, .. } = folder.words();
+        let MessagePhrases { content, has_its, pronoun, .. } = folder.words();
         let first = folder.nodes[0].directives();
         let given = self.directives()?;
         let minimum = first.value("min-sync-replicas").and_then(|count| count.parse().ok()).unwrap_or(0);
@@ -184,22 +184,22 @@ impl Options {
         let ports = |role| {
             (folder.with_role(role).count() as u16, folder.with_role(role).next().map_or(0, |node| node.port))
         };
-        let shape = Shape::of(folder);
+        let shape = Topology::of(folder);
         let ((servers, port), (sentinels, sentinel_port)) = (ports(shape.role()), ports(Role::Sentinel));
         let has_layout = self.shards.is_some() || self.replicas.is_some();
         let (is_other, text) = match shape {
-            Shape::Server => (has_layout, format!("one server on port {port}")),
-            Shape::Cluster => {
+            Topology::Server => (has_layout, format!("one server on port {port}")),
+            Topology::Cluster => {
                 let wanted = self.cluster_counts(Some(servers)).map_or(0, |counts| counts.masters);
                 let masters = folder.record().map(|record| record.masters);
                 let shards =
                     masters.map(|masters| format!(", in {}", plural(masters, "shard"))).unwrap_or_default();
                 (
-                    self.shape == Shape::Server || has_layout && differs(masters, wanted),
+                    self.shape == Topology::Server || has_layout && differs(masters, wanted),
                     format!("a cluster of {} starting at port {port}{shards}", plural(servers, "node")),
                 )
             }
-            Shape::SentinelGroup => (
+            Topology::SentinelGroup => (
                 differs(self.replicas, servers.saturating_sub(1))
                     || differs(self.sentinels, sentinels)
                     || differs(self.sentinel_port.filter(|&port| port != 0), sentinel_port),

@@ -41,7 +41,7 @@ pub struct Launcher {
 }
 
 /// A node that this process has started.
-pub struct Started {
+pub struct SpawnedNode {
     pub node: NodeFolder,
     child: Child,
     /// The size of the node's log before the start.
@@ -84,7 +84,7 @@ impl Launcher {
     }
 
     /// Starts a node in its folder. The node gets its own process group, so that Ctrl-C does not send it a signal.
-    pub fn start(&self, node: &NodeFolder) -> Result<Started, Error> {
+    pub fn start(&self, node: &NodeFolder) -> Result<SpawnedNode, Error> {
         let output = File::create(node.output_path())
             .map_err(|error| Error::file("write", node.output_path(), error))?;
         let errors = output.try_clone().map_err(|error| Error::file("open", node.output_path(), error))?;
@@ -113,7 +113,7 @@ impl Launcher {
         // Some servers write this file themselves, but only when they are ready.
         fs::write(node.pid_path(), format!("{}\n", child.id()))
             .map_err(|error| Error::file("write", node.pid_path(), error))
-            .map(|()| Started { node: node.clone(), child, log_start })
+            .map(|()| SpawnedNode { node: node.clone(), child, log_start })
     }
 }
 
@@ -134,7 +134,7 @@ pub fn exec_tied_to(parent: i32, command: &[OsString]) -> Error {
     Error::file("start", program, Command::new(program).args(args).exec())
 }
 
-impl Started {
+impl SpawnedNode {
     /// Waits until the node replies to PING. The time to load its data is not limited.
     pub fn wait_ready(&mut self, auth: &Auth, interrupt: &Interrupt) -> Result<(), Error> {
         let address = self.node.address();

@@ -3,13 +3,13 @@
 //! After an error, a new deployment is stopped and removed, except for its logs. The nodes of an existing one keep running,
 //! so that the user can repair it. Ctrl-C before the deployment is ready stops all nodes that this command has started.
 
-use crate::blueprint::Blueprint;
+use crate::blueprint::DeploymentTemplate;
 use crate::certificates::Certificates;
 use crate::down;
-use crate::folder::{DeploymentFolder, NodeFolder, Role, Words};
-use crate::options::{Options, Starter};
+use crate::folder::{DeploymentFolder, NodeFolder, Role, MessagePhrases};
+use crate::options::{Options, StartCommand};
 use crate::ports::ReservedPorts;
-use crate::process::{self, Launcher, Started};
+use crate::process::{self, Launcher, SpawnedNode};
 use client::{ConnectionSettings, Auth, Client, Info};
 use common::approval::{ConfirmOptions, LossPermit, Plan};
 use common::invocation::{self, shell_word};
@@ -29,8 +29,8 @@ const WATCH_PERIOD_MS: u64 = 1000;
 pub struct LocalDeployment<'a> {
     pub folder: DeploymentFolder,
     pub auth: Auth,
-    words: Words,
-    started: Vec<Started>,
+    words: MessagePhrases,
+    started: Vec<SpawnedNode>,
     pub options: &'a Options,
     pub interrupt: &'a Interrupt,
     _ports: ReservedPorts,
@@ -67,7 +67,7 @@ impl<'a> LocalDeployment<'a> {
             let Some(_) = approve(Plan::of_steps(steps))? else { return Ok(None) };
             folder
         } else {
-            let blueprint = Blueprint::new(options)?;
+            let blueprint = DeploymentTemplate::new(options)?;
             blueprint.print_notes();
             let nodes = blueprint.nodes(&mut ports)?;
             let paths = nodes.iter().map(|node| dir.join(node.port.to_string()));
@@ -112,7 +112,7 @@ impl<'a> LocalDeployment<'a> {
                     print_error!("balas: {error}");
                 }
                 // Stopping by PID file misses a node that is in the middle of writing that file.
-                self.started.iter_mut().for_each(Started::kill);
+                self.started.iter_mut().for_each(SpawnedNode::kill);
             } else {
                 let subject = self.words.subject;
                 print_line!("The nodes that started are left running so that {subject} can be repaired.");
@@ -232,7 +232,7 @@ impl<'a> LocalDeployment<'a> {
         detaches: bool,
         state: impl Fn(&mut [(Role, Client)]) -> String,
     ) -> Result<(), Error> {
-        let Words { object, pronoun, it_keeps, .. } = self.words;
+        let MessagePhrases { object, pronoun, it_keeps, .. } = self.words;
         if detaches {
             print_line!("{it_keeps} running. Stop {pronoun}: {}", self.down_command());
             return Ok(());
@@ -299,6 +299,6 @@ fn down_command(tool: &str, dir: &Path) -> String {
 fn launcher(options: &Options, role: Role) -> Result<Launcher, Error> {
     let program = if role == Role::Sentinel { &options.sentinel } else { &options.server };
     let mut launcher = Launcher::new(role, program.as_deref())?;
-    launcher.has_test_clock = options.starter == Starter::Control && role != Role::Sentinel;
-    if options.starter == Starter::Up { Ok(launcher) } else { launcher.tied_to_this_thread() }
+    launcher.has_test_clock = options.starter == StartCommand::Control && role != Role::Sentinel;
+    if options.starter == StartCommand::Up { Ok(launcher) } else { launcher.tied_to_this_thread() }
 }

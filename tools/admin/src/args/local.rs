@@ -3,7 +3,7 @@
 use clap::Args;
 use common::approval::ConfirmOptions;
 use common::connection::Password;
-use local::options::{Options, Shape, Starter};
+use local::options::{Options, Topology, StartCommand};
 use std::ffi::OsString;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -94,7 +94,7 @@ pub(crate) struct ClusterOptions {
 impl ClusterOptions {
     pub(crate) fn options(&self) -> Options {
         let ClusterOptions { nodes, shards, replicas, sync, min_sync_replicas, .. } = *self;
-        let shape = if self.standalone { Shape::Server } else { Shape::Cluster };
+        let shape = if self.standalone { Topology::Server } else { Topology::Cluster };
         let announce = self.announce.clone();
         Options { shape, nodes, shards, replicas, sync, min_sync_replicas, announce, ..self.setup.options() }
     }
@@ -113,9 +113,9 @@ pub(crate) struct TempDeploymentOptions {
 }
 
 impl TempDeploymentOptions {
-    pub(crate) fn options(&self, starter: Starter) -> Options {
+    pub(crate) fn options(&self, starter: StartCommand) -> Options {
         let options = self.cluster.options();
-        let shape = if self.sentinels.is_some() { Shape::SentinelGroup } else { options.shape };
+        let shape = if self.sentinels.is_some() { Topology::SentinelGroup } else { options.shape };
         Options { starter, shape, sentinels: self.sentinels, sentinel_port: self.sentinel_port, ..options }
     }
 }
@@ -221,7 +221,7 @@ pub(crate) struct SentinelUp {
 impl SentinelUp {
     pub(crate) fn options(&self) -> Options {
         let SentinelUp { replicas, sentinels, sentinel_port, .. } = *self;
-        let shape = Shape::SentinelGroup;
+        let shape = Topology::SentinelGroup;
         let sentinel = self.sentinel.clone();
         Options { shape, replicas, sentinels, sentinel_port, sentinel, ..self.setup.options() }
     }

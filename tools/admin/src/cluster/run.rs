@@ -3,9 +3,9 @@
 use super::temporary::TempDeployment;
 use crate::args::Run;
 use common::print_error;
-use local::blueprint::Blueprint;
+use local::blueprint::DeploymentTemplate;
 use local::folder::{DeploymentFolder, Role};
-use local::options::Starter;
+use local::options::StartCommand;
 use local::up::LocalDeployment;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getpgrp, tcgetpgrp};
@@ -24,8 +24,8 @@ const POLL_MS: u64 = 10;
 /// killed, 127 if it was not found, and 126 if it could not be started.
 pub(super) fn run(args: &Run, interrupt: &Interrupt) -> Result<ExitCode, Error> {
     let (program, program_args) = args.command.split_first().expect("the command is required");
-    let options = args.nodes.options(Starter::Run);
-    let blueprint = Blueprint::new(&options)?;
+    let options = args.nodes.options(StartCommand::Run);
+    let blueprint = DeploymentTemplate::new(&options)?;
     let mut cluster = TempDeployment::start(&blueprint, interrupt)?;
     interrupt.check()?;
     let mut child =

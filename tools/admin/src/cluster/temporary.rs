@@ -5,9 +5,9 @@
 use super::cleaner::{Cleaner, PREFIX};
 use super::up;
 use crate::sentinel;
-use local::blueprint::Blueprint;
+use local::blueprint::DeploymentTemplate;
 use local::folder::{self, DeploymentFolder, NewNode};
-use local::options::{Options, Shape};
+use local::options::{Options, Topology};
 use local::ports::ReservedPorts;
 use local::up::LocalDeployment;
 use std::fs::Permissions;
@@ -19,16 +19,16 @@ const ATTEMPTS_MAX: usize = 3;
 
 pub(super) struct TempDeployment<'a> {
     pub local: LocalDeployment<'a>,
-    pub shape: Shape,
+    pub shape: Topology,
     pub interrupt: &'a Interrupt,
-    pub blueprint: &'a Blueprint<'a>,
+    pub blueprint: &'a DeploymentTemplate<'a>,
     nodes: Vec<NewNode>,
     _cleaner: Cleaner,
 }
 
 impl<'a> TempDeployment<'a> {
     /// Starts the nodes, and waits until the deployment is healthy.
-    pub(super) fn start(blueprint: &'a Blueprint<'a>, interrupt: &'a Interrupt) -> Result<Self, Error> {
+    pub(super) fn start(blueprint: &'a DeploymentTemplate<'a>, interrupt: &'a Interrupt) -> Result<Self, Error> {
         blueprint.print_notes();
         for _ in 1..ATTEMPTS_MAX {
             match TempDeployment::try_start(blueprint, interrupt) {
@@ -39,7 +39,7 @@ impl<'a> TempDeployment<'a> {
         TempDeployment::try_start(blueprint, interrupt)
     }
 
-    fn try_start(blueprint: &'a Blueprint<'a>, interrupt: &'a Interrupt) -> Result<Self, Error> {
+    fn try_start(blueprint: &'a DeploymentTemplate<'a>, interrupt: &'a Interrupt) -> Result<Self, Error> {
         let Options { shape, tls, .. } = *blueprint.options;
         let mut ports = ReservedPorts::default();
         let nodes = blueprint.nodes(&mut ports)?;
@@ -58,7 +58,7 @@ impl<'a> TempDeployment<'a> {
     pub(super) fn renew(&mut self) -> Result<(), Error> {
         self.local.kill(|_| true);
         self.local.folder.nodes.iter().try_for_each(|node| folder::remove(&node.path))?;
-        let Blueprint { record, options, .. } = self.blueprint;
+        let DeploymentTemplate { record, options, .. } = self.blueprint;
         self.local.folder =
             DeploymentFolder::create(&self.local.folder.path, &self.nodes, record, options.tls)?;
         self.start_new_nodes()
@@ -66,9 +66,9 @@ impl<'a> TempDeployment<'a> {
 
     fn start_new_nodes(&mut self) -> Result<(), Error> {
         match self.shape {
-            Shape::Server => self.local.bring_up(up::start_server),
-            Shape::Cluster => self.local.bring_up(up::start).map(drop),
-            Shape::SentinelGroup => self.local.bring_up(sentinel::up::start).map(drop),
+            Topology::Server => self.local.bring_up(up::start_server),
+            Topology::Cluster => self.local.bring_up(up::start).map(drop),
+            Topology::SentinelGroup => self.local.bring_up(sentinel::up::start).map(drop),
         }
     }
 }

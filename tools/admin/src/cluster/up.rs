@@ -15,7 +15,7 @@ use client::{Address, Auth, Client};
 use common::approval::Approval;
 use common::{output, print_line};
 use local::folder::Role;
-use local::options::Shape;
+use local::options::Topology;
 use local::up::LocalDeployment;
 use operations::plan::{Plan, PlannedMaster, split_slots};
 use serde_json::json;
@@ -30,7 +30,7 @@ pub(super) fn run(args: &Up, interrupt: &Interrupt) -> Result<(), Error> {
     let Some(mut local) = LocalDeployment::open(&args.dir, &options, args.consent, interrupt)? else {
         return Ok(());
     };
-    if Shape::of(&local.folder) == Shape::Server {
+    if Topology::of(&local.folder) == Topology::Server {
         return run_server(args, local);
     }
     let survey = local.bring_up(start)?;

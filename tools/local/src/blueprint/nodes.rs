@@ -1,9 +1,9 @@
 //! Gives each node its ports and its configuration file.
 
-use super::Blueprint;
+use super::DeploymentTemplate;
 use crate::conf::{self, MASTER_NAME};
 use crate::folder::{LOG_FILE, NewNode, Role};
-use crate::options::{Shape, Starter};
+use crate::options::{Topology, StartCommand};
 use crate::ports::ReservedPorts;
 use crate::process;
 use client::topology::BUS_PORT_OFFSET;
@@ -25,7 +25,7 @@ const PORTS: [&str; 6] = [
 /// The default distance from the master's port to that of the first Sentinel.
 const SENTINEL_PORT_OFFSET: u16 = 20_000;
 
-impl Blueprint<'_> {
+impl DeploymentTemplate<'_> {
     /// Returns the nodes, if their ports are free. The first servers are the masters.
     pub fn nodes(&self, reserved: &mut ReservedPorts) -> Result<Vec<NewNode>, Error> {
         let count = self.counts.servers;
@@ -45,7 +45,7 @@ impl Blueprint<'_> {
         let has_usual_bus = self.servers.port("cluster-port").is_none();
         let ports_of = |port: u16| if has_usual_bus { role.ports(port) } else { vec![port] };
         taken.extend(servers.iter().flat_map(|&port| ports_of(port)));
-        let usual = self.first_port.filter(|_| self.options.starter == Starter::Up);
+        let usual = self.first_port.filter(|_| self.options.starter == StartCommand::Up);
         let sentinels = match self
             .options
             .sentinel_port
@@ -94,7 +94,7 @@ impl Blueprint<'_> {
     /// Returns the first server's ports other than its main client port.
     fn further_ports(&self) -> impl Iterator<Item = (&'static str, u16)> {
         // `cluster up` opens the HTTP ports later, so that a node starts even if its port is taken.
-        let opens_http = (self.options.starter, self.options.shape) == (Starter::Up, Shape::Cluster);
+        let opens_http = (self.options.starter, self.options.shape) == (StartCommand::Up, Topology::Cluster);
         let names = PORTS.into_iter().filter(move |&name| !(opens_http && name == "http-port"));
         names.filter_map(|name| Some((name, self.servers.port(name)?)))
     }

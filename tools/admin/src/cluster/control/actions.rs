@@ -8,7 +8,7 @@ use client::{Address, Client, Info};
 use common::approval::Approval;
 use local::conf::MASTER_NAME;
 use local::folder::{NodeFolder, Role};
-use local::options::Shape;
+use local::options::Topology;
 use local::process;
 use nix::sys::signal::Signal;
 use operations::cluster::Cluster;
@@ -104,13 +104,13 @@ fn wait_ready_if_complete(deployment: &TempDeployment<'_>) -> Result<(), Error> 
 /// the replica to promote.
 pub(super) fn failover(port: Option<u16>, deployment: &TempDeployment<'_>) -> Result<u16, Error> {
     let promoted = match (deployment.shape, port) {
-        (Shape::Cluster, Some(port)) => promote(port, deployment),
-        (Shape::Cluster, None) => Err(Error::Usage("specify the port of a master or replica".into())),
-        (Shape::SentinelGroup, None) => order_failover(deployment),
-        (Shape::SentinelGroup, Some(_)) => {
+        (Topology::Cluster, Some(port)) => promote(port, deployment),
+        (Topology::Cluster, None) => Err(Error::Usage("specify the port of a master or replica".into())),
+        (Topology::SentinelGroup, None) => order_failover(deployment),
+        (Topology::SentinelGroup, Some(_)) => {
             Err(Error::Usage("omit the port: the Sentinels choose the replica".into()))
         }
-        (Shape::Server, _) => Err(Error::Usage("a single server cannot fail over".into())),
+        (Topology::Server, _) => Err(Error::Usage("a single server cannot fail over".into())),
     }?;
     ready::wait(deployment, None).map(|()| promoted)
 }
@@ -188,7 +188,7 @@ pub(super) fn move_slot(slot: u16, port: Option<u16>, deployment: &TempDeploymen
 }
 
 fn ready_cluster(deployment: &TempDeployment<'_>) -> Result<Cluster, Error> {
-    if deployment.shape != Shape::Cluster {
+    if deployment.shape != Topology::Cluster {
         return Err(Error::Usage("only a cluster has slots".into()));
     }
     ready::wait(deployment, None)?;

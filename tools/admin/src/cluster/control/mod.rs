@@ -12,9 +12,9 @@ use crate::args::control::Control;
 use baseline::Baseline;
 use clock::Clock;
 use common::print_line;
-use local::blueprint::Blueprint;
+use local::blueprint::DeploymentTemplate;
 use local::folder::{NodeFolder, Role};
-use local::options::Starter;
+use local::options::StartCommand;
 use local::{conf, process};
 use nix::sys::signal::{Signal, raise};
 use nix::unistd::Pid;
@@ -79,9 +79,9 @@ impl SlotOrKey {
 
 pub(super) fn run(args: &Control, interrupt: &Interrupt) -> Result<(), Error> {
     end_with_parent();
-    let mut options = args.nodes.options(Starter::Control);
+    let mut options = args.nodes.options(StartCommand::Control);
     let initial = InitialState { data: std::mem::take(&mut options.data), time_ms: args.start_time_ms };
-    let blueprint = Blueprint::new(&options)?;
+    let blueprint = DeploymentTemplate::new(&options)?;
     let mut session = Session::start(&blueprint, initial, interrupt)?;
     print_line!("{}", json!({ "result": session.description() }));
     let (sender, lines) = mpsc::sync_channel(0);
@@ -132,7 +132,7 @@ struct Session<'a> {
 
 impl<'a> Session<'a> {
     fn start(
-        blueprint: &'a Blueprint<'a>,
+        blueprint: &'a DeploymentTemplate<'a>,
         initial: InitialState,
         interrupt: &'a Interrupt,
     ) -> Result<Self, Error> {

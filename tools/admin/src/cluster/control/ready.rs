@@ -6,7 +6,7 @@ use crate::cluster::temporary::TempDeployment;
 use client::{Address, Client, Info};
 use local::conf::MASTER_NAME;
 use local::folder::Role;
-use local::options::Shape;
+use local::options::Topology;
 use local::up::LocalDeployment;
 use operations::cluster::{Cluster, Member};
 use operations::{handover, steady};
@@ -18,9 +18,9 @@ pub(super) fn wait(deployment: &TempDeployment<'_>, timeout_ms: Option<u64>) -> 
     let timeout_ms = timeout_ms.unwrap_or(steady::PATIENCE_MS);
     wait_until_solved("the nodes to be ready", timeout_ms, POLL_MS, deployment.interrupt, || {
         let checked = match deployment.shape {
-            Shape::Cluster => check_cluster(&deployment.local),
-            Shape::Server => check_server(&deployment.local),
-            Shape::SentinelGroup => check_group(&deployment.local),
+            Topology::Cluster => check_cluster(&deployment.local),
+            Topology::Server => check_server(&deployment.local),
+            Topology::SentinelGroup => check_group(&deployment.local),
         };
         checked.map_err(|error| error.to_string())
     })
