@@ -12,7 +12,7 @@
 
 use crate::cluster::{Cluster, Member};
 use crate::event::{Event, Observer};
-use crate::mover::{GOSSIP_TIMEOUT_MS, Move, Mover};
+use crate::mover::{GOSSIP_TIMEOUT_MS, Move, SlotMover};
 use crate::{keys, steady};
 use client::topology::{Node, SlotRange};
 use client::{Address, Info};
@@ -91,7 +91,7 @@ fn key_by_key(cluster: &Cluster, step: &Move, reason: &str) -> Event<'static> {
 pub(crate) fn run(
     cluster: &mut Cluster,
     mut waiting: Vec<Move>,
-    mover: &mut Mover<'_>,
+    mover: &mut SlotMover<'_>,
 ) -> Result<Vec<Move>, Error> {
     let mut running: Vec<Migration> = Vec::new();
     let mut refused = Vec::new();
@@ -165,15 +165,15 @@ impl Errors {
 }
 
 /// A migration that the source has accepted.
-struct Accepted {
+struct AcceptedMigration {
     name: String,
     /// The target's [`denials`] count before the migration.
     denials: u64,
 }
 
 /// Starts a migration. The inner error is the reason why the slots must move key by key.
-fn begin(cluster: &mut Cluster, step: &Move, mover: &Mover<'_>) -> Result<Result<Accepted, String>, Error> {
-    mover.wait_acquainted(cluster, step.source, step.target)?;
+fn begin(cluster: &mut Cluster, step: &Move, mover: &SlotMover<'_>) -> Result<Result<AcceptedMigration, String>, Error> {
+    mover.wait_until_mutually_known(cluster, step.source, step.target)?;
     let [source, target] = cluster.pair(step.source, step.target);
     wait_ready(source, target, &step.slots, mover.interrupt)?;
     // Only MIGRATE notices that a key exists on both nodes.
@@ -195,7 +195,7 @@ fn begin(cluster: &mut Cluster, step: &Move, mover: &Mover<'_>) -> Result<Result
     };
     // If the source does not list the migration, it has already ended, and the target knows the outcome.
     let name = migrations_of_source(source)?.into_iter().find(is_new).map(|entry| entry.name);
-    Ok(Ok(Accepted { name: name.unwrap_or_default(), denials }))
+    Ok(Ok(AcceptedMigration { name: name.unwrap_or_default(), denials }))
 }
 
 /// Waits until the target knows the owner of the slots, and no earlier migration has any of them.
@@ -265,7 +265,7 @@ enum Outcome {
 
 struct Migration {
     step: Move,
-    accepted: Accepted,
+    accepted: AcceptedMigration,
     watch: Stopwatch,
     /// The number of keys already reported to the observer.
     reported_keys: u64,
@@ -275,7 +275,7 @@ struct Migration {
 }
 
 impl Migration {
-    fn new(step: Move, accepted: Accepted) -> Migration {
+    fn new(step: Move, accepted: AcceptedMigration) -> Migration {
         Migration {
             step,
             accepted,
@@ -293,7 +293,7 @@ impl Migration {
         &mut self,
         cluster: &mut Cluster,
         errors: &mut Errors,
-        mover: &mut Mover<'_>,
+        mover: &mut SlotMover<'_>,
     ) -> Option<Outcome> {
         let [source, target] = cluster.pair(self.step.source, self.step.target);
         if !errors.has_lost(&source.node) && !errors.has_lost(&target.node) {
@@ -312,7 +312,7 @@ impl Migration {
         &mut self,
         source: &mut Member,
         target: &mut Member,
-        mover: &mut Mover<'_>,
+        mover: &mut SlotMover<'_>,
     ) -> Result<Outcome, Error> {
         if mover.interrupt.count() > 0 {
             self.cancel(source)?;

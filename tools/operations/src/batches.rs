@@ -11,7 +11,7 @@
 use crate::cluster::{Cluster, Member};
 use crate::event::Event;
 use crate::keys::{self, KeyMover};
-use crate::mover::Mover;
+use crate::mover::SlotMover;
 use crate::restarted;
 use client::topology::Direction;
 use survey::clock::{Stopwatch, pause};
@@ -24,7 +24,7 @@ const BATCH_KEYS_MAX: u64 = 5000;
 /// How long to wait for a replica to learn of new slots. A replica that times out is not waited for again.
 const REPLICA_TIMEOUT_MS: u64 = 1000;
 
-impl Mover<'_> {
+impl SlotMover<'_> {
     /// Moves the slots in batches. The first signal stops after the current batch, and the second after the current
     /// round of keys.
     pub fn move_key_by_key(
@@ -35,7 +35,7 @@ impl Mover<'_> {
         mut slots: &[u16],
     ) -> Result<(), Error> {
         restarted::require_complete_members(cluster, &[source, target])?;
-        self.wait_acquainted(cluster, source, target)?;
+        self.wait_until_mutually_known(cluster, source, target)?;
         let (source_id, target_id) = (cluster.node(source).id.clone(), cluster.node(target).id.clone());
         let mut key_mover = KeyMover::new(cluster, source, target, self.options);
         let mut replicas = cluster.replicas_of(&target_id);

@@ -234,13 +234,13 @@ fn own_line(view: &View, address: &Address) -> Result<Node, Error> {
 }
 
 /// A node of the cluster that cannot be used.
-pub struct Absent {
+pub struct AbsentNode {
     /// The node's CLUSTER NODES entry, from whichever member reports the highest config epoch for it.
     pub node: Node,
     pub error: Error,
 }
 
-impl Absent {
+impl AbsentNode {
     pub fn is_loading(&self) -> bool {
         matches!(&self.error, Error::Node(error) if error.cause.code() == "LOADING")
     }
@@ -249,7 +249,7 @@ impl Absent {
 pub struct Cluster {
     /// The node that was asked first, and then the others in the order of its CLUSTER NODES.
     pub members: Vec<Member>,
-    pub absent: Vec<Absent>,
+    pub absent: Vec<AbsentNode>,
     pub auth: Auth,
     /// Whether this is a test cluster, where slots may move even if their master could be missing keys.
     pub is_disposable: bool,
@@ -271,7 +271,7 @@ impl Cluster {
             Some((client, view)) => Member::with_view(client, view),
             None => Member::connect(address, auth),
         };
-        let mut cluster = Cluster::of_strangers(vec![member_at(seed)?], auth);
+        let mut cluster = Cluster::from_members(vec![member_at(seed)?], auth);
         let mut tried = BTreeSet::new();
         let mut observer = 0;
         while let Some(member) = cluster.members.get(observer) {
@@ -295,7 +295,7 @@ impl Cluster {
                         cluster.members.push(member);
                     }
                     Err(_) if cluster.nodes().any(|known| known.id == node.id) => {}
-                    Err(error) => cluster.absent.push(Absent { node, error }),
+                    Err(error) => cluster.absent.push(AbsentNode { node, error }),
                 }
             }
             observer += 1;
@@ -316,7 +316,7 @@ impl Cluster {
 
     /// Updates each absent node to its newest CLUSTER NODES entry, keeping the address that was tried.
     fn update_absent(&mut self) {
-        for Absent { node, .. } in &mut self.absent {
+        for AbsentNode { node, .. } in &mut self.absent {
             for member in &self.members {
                 if let Some(line) =
                     member.view.by_id(&node.id).filter(|line| line.config_epoch > node.config_epoch)
@@ -333,7 +333,7 @@ impl Cluster {
     }
 
     /// Builds a `Cluster` from connected nodes, which need not know each other yet.
-    pub fn of_strangers(members: Vec<Member>, auth: &Auth) -> Cluster {
+    pub fn from_members(members: Vec<Member>, auth: &Auth) -> Cluster {
         Cluster {
             members,
             absent: Vec::new(),

@@ -3,7 +3,7 @@
 use crate::cluster::Cluster;
 use crate::event::Event;
 use crate::keys::{self, OnConflict};
-use crate::mover::{Move, Mover};
+use crate::mover::{Move, SlotMover};
 use crate::plan::transfers::Transfer;
 use crate::{atomic, functions, repairer, restarted, room, steady};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,15 +16,15 @@ const ATTEMPTS_MAX: u64 = 8;
 const BACKOFF_MS: u64 = 250;
 
 /// Slots to move, and the ID of the target master. The source is whichever master currently owns them.
-pub struct Goal {
+pub struct SlotAssignment {
     pub target: String,
     pub slots: Vec<u16>,
 }
 
-impl Goal {
+impl SlotAssignment {
     /// `masters` are the members for which the transfer was planned.
-    pub fn of(cluster: &Cluster, masters: &[usize], transfer: &Transfer) -> Goal {
-        Goal { target: cluster.node(masters[transfer.target]).id.clone(), slots: transfer.slots.clone() }
+    pub fn of(cluster: &Cluster, masters: &[usize], transfer: &Transfer) -> SlotAssignment {
+        SlotAssignment { target: cluster.node(masters[transfer.target]).id.clone(), slots: transfer.slots.clone() }
     }
 }
 
@@ -32,8 +32,8 @@ impl Goal {
 /// failures, which it resets when it makes progress.
 pub fn persist(
     cluster: &mut Cluster,
-    mover: &mut Mover<'_>,
-    mut attempt: impl FnMut(&mut Cluster, &mut Mover<'_>, &mut u64) -> Result<(), Error>,
+    mover: &mut SlotMover<'_>,
+    mut attempt: impl FnMut(&mut Cluster, &mut SlotMover<'_>, &mut u64) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let mut failures = 0;
     loop {
@@ -56,7 +56,7 @@ pub fn persist(
 }
 
 /// Moves the slots of the goals, and reports each of them once.
-pub fn reach(cluster: &mut Cluster, goals: &[Goal], mover: &mut Mover<'_>) -> Result<(), Error> {
+pub fn reach(cluster: &mut Cluster, goals: &[SlotAssignment], mover: &mut SlotMover<'_>) -> Result<(), Error> {
     let slots: Vec<u16> = goals.iter().flat_map(|goal| &goal.slots).copied().collect();
     let mut left: BTreeSet<u16> = slots.iter().copied().collect();
     let mut is_first = true;
@@ -76,7 +76,7 @@ pub fn reach(cluster: &mut Cluster, goals: &[Goal], mover: &mut Mover<'_>) -> Re
         advance(
             cluster,
             goals,
-            &mut Mover {
+            &mut SlotMover {
                 approval: mover.approval,
                 options: mover.options,
                 interrupt: mover.interrupt,
@@ -87,7 +87,7 @@ pub fn reach(cluster: &mut Cluster, goals: &[Goal], mover: &mut Mover<'_>) -> Re
 }
 
 /// Repairs what a failed attempt has left.
-fn repair(cluster: &mut Cluster, slots: &[u16], mover: &mut Mover<'_>) -> Result<(), Error> {
+fn repair(cluster: &mut Cluster, slots: &[u16], mover: &mut SlotMover<'_>) -> Result<(), Error> {
     let mut options = mover.options;
     // A repair can move keys against the direction of the transfer.
     if options.on_conflict == OnConflict::Replace {
@@ -102,13 +102,13 @@ fn repair(cluster: &mut Cluster, slots: &[u16], mover: &mut Mover<'_>) -> Result
     repairer::run_all(
         cluster,
         &plans,
-        &mut Mover { approval: mover.approval, options, interrupt: mover.interrupt, observer: &mut observer },
+        &mut SlotMover { approval: mover.approval, options, interrupt: mover.interrupt, observer: &mut observer },
     )?;
     steady::wait_until(cluster, steady::PATIENCE_MS, mover.interrupt, steady::obstacle)
 }
 
 /// Moves the slots that their targets do not own.
-fn advance(cluster: &mut Cluster, goals: &[Goal], mover: &mut Mover<'_>) -> Result<(), Error> {
+fn advance(cluster: &mut Cluster, goals: &[SlotAssignment], mover: &mut SlotMover<'_>) -> Result<(), Error> {
     let claims = cluster.claims();
     let mut pairs: BTreeMap<(usize, usize), Vec<u16>> = BTreeMap::new();
     for goal in goals {
@@ -138,7 +138,7 @@ fn advance(cluster: &mut Cluster, goals: &[Goal], mover: &mut Mover<'_>) -> Resu
 }
 
 /// Moves slots atomically where both nodes can, and otherwise key by key.
-fn move_all(mover: &mut Mover<'_>, cluster: &mut Cluster, moves: Vec<Move>) -> Result<(), Error> {
+fn move_all(mover: &mut SlotMover<'_>, cluster: &mut Cluster, moves: Vec<Move>) -> Result<(), Error> {
     for step in &moves {
         restarted::require_complete_members(cluster, &[step.source, step.target])?;
         if cluster.members[step.target].lacks_replicas() {
@@ -169,7 +169,7 @@ fn move_all(mover: &mut Mover<'_>, cluster: &mut Cluster, moves: Vec<Move>) -> R
     by_key.iter().try_for_each(|step| mover.move_key_by_key(cluster, step.source, step.target, &step.slots))
 }
 
-fn target_of(cluster: &Cluster, goal: &Goal) -> Result<usize, Error> {
+fn target_of(cluster: &Cluster, goal: &SlotAssignment) -> Result<usize, Error> {
     cluster.successor(&goal.target).ok_or_else(|| match cluster.nodes().find(|node| node.id == goal.target) {
         Some(node) => Error::not_ready(&node.address, "is the migration target but is unreachable"),
         None => {

@@ -140,7 +140,7 @@ pub struct KeyMover {
 }
 
 /// The two nodes of a [`KeyMover`], and the database of the keys.
-struct Sides<'a> {
+struct MigrationEndpoints<'a> {
     source: &'a mut Member,
     target: &'a mut Member,
     db: u32,
@@ -175,7 +175,7 @@ impl KeyMover {
                     // If the target lacks the database, MIGRATE fails only after it has stored the keys in another one.
                     in_database(target, db, |_| Ok(()))?;
                 }
-                let mut sides = Sides { source, target, db };
+                let mut sides = MigrationEndpoints { source, target, db };
                 loop {
                     let groups = self.next_round(sides.source, slots)?;
                     if groups.is_empty() {
@@ -227,7 +227,7 @@ impl KeyMover {
 
     fn run_round(
         &mut self,
-        sides: &mut Sides<'_>,
+        sides: &mut MigrationEndpoints<'_>,
         groups: &[Group],
         observer: Observer<'_>,
     ) -> Result<(), Error> {
@@ -251,7 +251,7 @@ impl KeyMover {
     /// Sends one MIGRATE for each group of keys, and returns their error replies.
     fn migrate(
         &self,
-        sides: &mut Sides<'_>,
+        sides: &mut MigrationEndpoints<'_>,
         groups: &[&[Vec<u8>]],
         replaces: bool,
     ) -> Result<Vec<Option<String>>, Error> {
@@ -270,7 +270,7 @@ impl KeyMover {
     }
 
     /// Resolves a BUSYKEY conflict, in which MIGRATE left keys on the source because they also exist on the target.
-    fn resolve(&self, sides: &mut Sides<'_>, keys: &[Vec<u8>], observer: Observer<'_>) -> Result<(), Error> {
+    fn resolve(&self, sides: &mut MigrationEndpoints<'_>, keys: &[Vec<u8>], observer: Observer<'_>) -> Result<(), Error> {
         let policy = self.options.on_conflict;
         observer(Event::KeysExist { compares: policy == OnConflict::Compare });
         let differing = if policy == OnConflict::Replace { Vec::new() } else { differing(sides, keys)? };
@@ -312,7 +312,7 @@ fn ask(member: &mut Member, command: &str, key: &[u8]) -> Result<Value, Error> {
 }
 
 /// Returns the keys that have different values on the two nodes.
-fn differing(sides: &mut Sides<'_>, keys: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, Error> {
+fn differing(sides: &mut MigrationEndpoints<'_>, keys: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, Error> {
     let source = &mut *sides.source;
     in_database(sides.target, sides.db, |target| {
         let mut differing = Vec::new();
@@ -338,7 +338,7 @@ fn have_same_digest(source: &mut Member, target: &mut Member, key: &[u8]) -> boo
 }
 
 /// Deletes from the source the keys that the target has. Returns the first error reply of the source.
-fn delete_duplicates(sides: &mut Sides<'_>, keys: &[Vec<u8>]) -> Result<Option<String>, Error> {
+fn delete_duplicates(sides: &mut MigrationEndpoints<'_>, keys: &[Vec<u8>]) -> Result<Option<String>, Error> {
     let source = &mut *sides.source;
     in_database(sides.target, sides.db, |target| {
         for key in keys {

@@ -12,14 +12,14 @@ use std::collections::BTreeSet;
 use survey::{Error, InSyncStatus};
 
 /// Slots whose keys may exist only on an unreachable node.
-pub struct Stake {
+pub struct SlotsAtRisk {
     /// The position in [`Cluster::absent`].
     pub absent: usize,
     pub slots: BTreeSet<u16>,
     pub reason: &'static str,
 }
 
-impl Stake {
+impl SlotsAtRisk {
     fn loss(self, cluster: &Cluster) -> Loss {
         Loss::deletion(
             &cluster.absent[self.absent].node.address,
@@ -29,22 +29,22 @@ impl Stake {
     }
 }
 
-pub fn stakes(cluster: &mut Cluster) -> Vec<Stake> {
+pub fn stakes(cluster: &mut Cluster) -> Vec<SlotsAtRisk> {
     let ids: Vec<String> = cluster.absent.iter().map(|absent| absent.node.id.clone()).collect();
     let owned: Vec<BTreeSet<u16>> = ids.iter().map(|id| last_owned(cluster, id)).collect();
     let mut unexplained = BTreeSet::from_iter(cluster.uncovered());
     unexplained.retain(|slot| !owned.iter().any(|slots| slots.contains(slot)));
     let mut stakes = Vec::new();
     for (absent, (id, slots)) in ids.iter().zip(owned).enumerate() {
-        stakes.push(Stake { absent, slots, reason: "no replica has taken its slots" });
-        stakes.push(Stake {
+        stakes.push(SlotsAtRisk { absent, slots, reason: "no replica has taken its slots" });
+        stakes.push(SlotsAtRisk {
             absent,
             slots: migrating_to(cluster, id),
             reason: "it is the target of a migration",
         });
         if cluster.lines_of(id).any(Node::is_master) {
             let reason = "it may own the slots that no other master claims";
-            stakes.push(Stake { absent, slots: unexplained.clone(), reason });
+            stakes.push(SlotsAtRisk { absent, slots: unexplained.clone(), reason });
         }
     }
     stakes.retain(|stake| !stake.slots.is_empty());

@@ -25,17 +25,17 @@ impl Move {
     }
 }
 
-pub struct Mover<'a> {
+pub struct SlotMover<'a> {
     pub approval: &'a Approval,
     pub options: KeyOptions,
     pub interrupt: &'a Interrupt,
     pub observer: Observer<'a>,
 }
 
-impl Mover<'_> {
+impl SlotMover<'_> {
     /// Waits until the nodes know each other as masters, and the target knows the config epoch of the source. Otherwise
     /// the target could claim the slots with too low an epoch, lose them again, and delete their keys.
-    pub(super) fn wait_acquainted(
+    pub(super) fn wait_until_mutually_known(
         &self,
         cluster: &mut Cluster,
         source: usize,

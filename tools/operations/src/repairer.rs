@@ -3,8 +3,8 @@
 use crate::cluster::Cluster;
 use crate::keys::{self, KeyMover};
 use crate::losses;
-use crate::mover::Mover;
-use crate::plan::repair::{Holder, Repair, State, repair};
+use crate::mover::SlotMover;
+use crate::plan::repair::{SlotHolder, Repair, State, repair};
 use crate::plan::transfers::spread;
 use crate::restarted;
 use client::topology::Direction;
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use survey::Error;
 
 /// Returns for each of the slots the masters that claim it, have it open or have its keys.
-pub fn holders(cluster: &mut Cluster, slots: &[u16]) -> Result<Vec<Vec<Holder>>, Error> {
+pub fn holders(cluster: &mut Cluster, slots: &[u16]) -> Result<Vec<Vec<SlotHolder>>, Error> {
     let mut holders = vec![Vec::new(); slots.len()];
     for node in cluster.masters() {
         let counts = keys::count(&mut cluster.members[node], slots)?;
@@ -25,7 +25,7 @@ pub fn holders(cluster: &mut Cluster, slots: &[u16]) -> Result<Vec<Vec<Holder>>,
         for ((&slot, keys), holders) in slots.iter().zip(counts).zip(&mut holders) {
             let state = states.get(&slot).copied().unwrap_or_default();
             if line.owns(slot) || keys > 0 || state != State::Stable {
-                holders.push(Holder { node, claims: line.owns(slot), keys, state });
+                holders.push(SlotHolder { node, claims: line.owns(slot), keys, state });
             }
         }
     }
@@ -81,7 +81,7 @@ pub fn update_importers(cluster: &mut Cluster) -> Result<(), Error> {
 pub fn run_all(
     cluster: &mut Cluster,
     plans: &BTreeMap<Repair, Vec<u16>>,
-    mover: &mut Mover<'_>,
+    mover: &mut SlotMover<'_>,
 ) -> Result<(), Error> {
     update_importers(cluster)?;
     // Finish migrations last: one can turn its source into a replica, which could then not take part in other repairs.
@@ -89,7 +89,7 @@ pub fn run_all(
     others.into_iter().chain(migrations).try_for_each(|(plan, slots)| run(cluster, plan, slots, mover))
 }
 
-pub fn run(cluster: &mut Cluster, plan: &Repair, slots: &[u16], mover: &mut Mover<'_>) -> Result<(), Error> {
+pub fn run(cluster: &mut Cluster, plan: &Repair, slots: &[u16], mover: &mut SlotMover<'_>) -> Result<(), Error> {
     if plan.is_new_owner {
         require_no_other_owner(cluster, plan, slots)?;
     }
@@ -189,7 +189,7 @@ fn gather(
     node: usize,
     owner: usize,
     slots: &[u16],
-    mover: &mut Mover<'_>,
+    mover: &mut SlotMover<'_>,
 ) -> Result<(), Error> {
     cluster.members[owner].refresh()?;
     restarted::require_complete_members(cluster, &[owner])?;

@@ -15,10 +15,10 @@ const ROUND_DIVISOR: u64 = 4;
 const ROUNDS_MAX: u64 = 16;
 
 /// The slots that go from one member to another.
-pub type Flow<'s> = (usize, usize, &'s [u16]);
+pub type SlotFlow<'s> = (usize, usize, &'s [u16]);
 
 /// A target that may have less free memory than its new keys need.
-pub struct Shortage {
+pub struct MemoryShortage {
     memory: Memory,
     /// The memory usage of each incoming slot.
     slots: BTreeMap<u16, u64>,
@@ -80,7 +80,7 @@ impl Memory {
     }
 }
 
-impl Shortage {
+impl MemoryShortage {
     fn missing_bytes(&self) -> u64 {
         sum(self.slots.values()).saturating_sub(self.memory.free_bytes)
     }
@@ -131,9 +131,9 @@ fn sum<'b>(bytes: impl IntoIterator<Item = &'b u64>) -> u64 {
 /// Returns the shortage of each target. Skips targets if the nodes reject the measurement commands.
 pub fn shortages(
     cluster: &mut Cluster,
-    flows: &[Flow<'_>],
+    flows: &[SlotFlow<'_>],
     interrupt: &Interrupt,
-) -> Result<BTreeMap<usize, Shortage>, Error> {
+) -> Result<BTreeMap<usize, MemoryShortage>, Error> {
     let mut found = BTreeMap::new();
     for target in (0..cluster.members.len()).filter(|member| flows.iter().any(|(_, to, _)| to == member)) {
         match shortage(cluster, target, flows, interrupt) {
@@ -148,14 +148,14 @@ pub fn shortages(
 fn shortage(
     cluster: &mut Cluster,
     target: usize,
-    flows: &[Flow<'_>],
+    flows: &[SlotFlow<'_>],
     interrupt: &Interrupt,
-) -> Result<Option<Shortage>, Error> {
+) -> Result<Option<MemoryShortage>, Error> {
     let memory = Memory::of(&mut cluster.members[target], None)?;
     if memory.free_bytes == u64::MAX {
         return Ok(None);
     }
-    let mut shortage = Shortage { memory, slots: BTreeMap::new(), lasting_bytes: 0 };
+    let mut shortage = MemoryShortage { memory, slots: BTreeMap::new(), lasting_bytes: 0 };
     for &(source, _, slots) in flows.iter().filter(|(_, to, _)| *to == target) {
         let source = &mut cluster.members[source];
         let mut bytes = load::memory_of_slots(source, slots, interrupt, |_| {})?;
@@ -179,7 +179,7 @@ pub fn in_rounds(
 ) -> Result<Vec<Vec<Move>>, Error> {
     let flows = Vec::from_iter(moves.iter().map(|step| (step.source, step.target, &step.slots[..])));
     let round_of =
-        BTreeMap::from_iter(shortages(cluster, &flows, interrupt)?.values().flat_map(Shortage::rounds));
+        BTreeMap::from_iter(shortages(cluster, &flows, interrupt)?.values().flat_map(MemoryShortage::rounds));
     let round = |slot: &u16| round_of.get(slot).copied().unwrap_or(0);
     let mut rounds: BTreeMap<u64, Vec<Move>> = BTreeMap::new();
     for step in moves {

@@ -10,9 +10,9 @@ use common::approval::{Approval, ConfirmOptions, AffectedData, Loss, LossPermit,
 use common::print_line;
 use operations::cluster::{Cluster, require_one_node};
 use operations::event::Event;
-use operations::job::{self, Goal};
+use operations::job::{self, SlotAssignment};
 use operations::keys::{self, KeyOptions};
-use operations::mover::Mover;
+use operations::mover::SlotMover;
 use operations::plan::repair::Repair;
 use operations::plan::transfers::Transfer;
 use operations::{losses, repairer, room, steady};
@@ -241,11 +241,11 @@ impl<'a> ClusterOperation<'a> {
         plan: &[Transfer],
         approval: &Approval,
     ) -> Result<(), Error> {
-        let goals = plan.iter().map(|transfer| Goal::of(&self.cluster, masters, transfer));
+        let goals = plan.iter().map(|transfer| SlotAssignment::of(&self.cluster, masters, transfer));
         self.reach(&Vec::from_iter(goals), approval)
     }
 
-    pub(super) fn reach(&mut self, goals: &[Goal], approval: &Approval) -> Result<(), Error> {
+    pub(super) fn reach(&mut self, goals: &[SlotAssignment], approval: &Approval) -> Result<(), Error> {
         if goals.is_empty() {
             return Ok(());
         }
@@ -253,7 +253,7 @@ impl<'a> ClusterOperation<'a> {
         self.with_progress(count, approval, |cluster, mover| job::reach(cluster, goals, mover))?;
         self.wait(steady::disagreement)?;
         let claims = self.cluster.claims();
-        for Goal { target, slots } in goals {
+        for SlotAssignment { target, slots } in goals {
             let owner = self.cluster.successor(target);
             if let Some(slot) = slots.iter().find(|&&slot| claims[usize::from(slot)] != owner) {
                 return Err(Error::Unhealthy(format!(
@@ -269,13 +269,13 @@ impl<'a> ClusterOperation<'a> {
         &mut self,
         slots: usize,
         approval: &Approval,
-        work: impl FnOnce(&mut Cluster, &mut Mover<'_>) -> Result<(), Error>,
+        work: impl FnOnce(&mut Cluster, &mut SlotMover<'_>) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let mut bar = Bar::new(slots as u64);
         let observer = &mut |event: Event<'_>| bar.observe(event);
         let result = work(
             &mut self.cluster,
-            &mut Mover { approval, options: self.options, interrupt: self.interrupt, observer },
+            &mut SlotMover { approval, options: self.options, interrupt: self.interrupt, observer },
         );
         let keys = bar.finish();
         match result {

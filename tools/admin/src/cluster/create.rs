@@ -47,7 +47,7 @@ impl PlannedCluster {
             creator::require_empty(&mut member)?;
             creator::enlist(&mut members, member)?;
         }
-        Ok(PlannedCluster { cluster: Cluster::of_strangers(members, auth), layout })
+        Ok(PlannedCluster { cluster: Cluster::from_members(members, auth), layout })
     }
 
     fn plan(&mut self) -> Result<Plan, Error> {

@@ -11,7 +11,7 @@ use common::approval::{AffectedData, Keys, LossPermit};
 use common::print_line;
 use operations::cluster::{Cluster, Member, require_one_node};
 use operations::plan::recovery;
-use operations::plan::resize::{Facts, NodeFacts, Standing};
+use operations::plan::resize::{ResizePlanner, PlannedNode, Membership};
 use operations::{creator, losses, membership, steady};
 use survey::table::plural;
 use survey::{Error, Interrupt};
@@ -58,7 +58,7 @@ fn add_node(args: &AddNode, interrupt: &Interrupt) -> Result<(), Error> {
         // If the node has failed over since an earlier run, its successor gets the remaining slots.
         Some(known) => changer.cluster.successor(&facts.node(known).id),
         None => {
-            facts.0[subject].standing = Standing::New;
+            facts.0[subject].standing = Membership::New;
             Some(subject)
         }
     };
@@ -81,20 +81,20 @@ fn add_node(args: &AddNode, interrupt: &Interrupt) -> Result<(), Error> {
     Ok(())
 }
 
-fn facts_of(cluster: &mut Cluster) -> Facts {
-    let members = cluster.members.iter_mut().map(|member| NodeFacts {
+fn facts_of(cluster: &mut Cluster) -> ResizePlanner {
+    let members = cluster.members.iter_mut().map(|member| PlannedNode {
         node: member.node.clone(),
-        standing: Standing::Member,
+        standing: Membership::Member,
         needed_replicas: member.needed_replicas(),
         lacks_replicas: member.lacks_replicas(),
     });
-    let absent = cluster.absent.iter().map(|absent| NodeFacts {
+    let absent = cluster.absent.iter().map(|absent| PlannedNode {
         node: absent.node.clone(),
-        standing: Standing::Absent,
+        standing: Membership::Absent,
         needed_replicas: 0,
         lacks_replicas: false,
     });
-    Facts(members.chain(absent).collect())
+    ResizePlanner(members.chain(absent).collect())
 }
 
 /// Completes an interrupted join. A node that crashes while joining can forget the members that already know it, and

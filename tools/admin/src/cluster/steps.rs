@@ -7,15 +7,15 @@ use client::{Address, Client, MasterLink};
 use common::approval::{Approval, LossPermit};
 use common::print_line;
 use operations::cluster::Cluster;
-use operations::job::Goal;
-use operations::plan::resize::{Facts, Standing, Step};
+use operations::job::SlotAssignment;
+use operations::plan::resize::{ResizePlanner, Membership, Step};
 use operations::{losses, membership, replicas, steady};
 use survey::{Error, Interrupt};
 
 pub(super) struct Runner<'a, 'i> {
     pub changer: &'a mut ClusterOperation<'i>,
     /// The node data used for planning. Its indexes match the cluster's members only until a step reloads the cluster.
-    pub facts: Facts,
+    pub facts: ResizePlanner,
     /// The node that is added or removed, and its address in messages.
     pub subject: usize,
     pub name: &'a Address,
@@ -58,7 +58,7 @@ impl Runner<'_, '_> {
     }
 
     fn is_new(&self) -> bool {
-        self.facts.0[self.subject].standing == Standing::New
+        self.facts.0[self.subject].standing == Membership::New
     }
 
     /// Adds a step's description and data losses to the plan.
@@ -141,7 +141,7 @@ impl Runner<'_, '_> {
             Step::Move { masters, transfers } => {
                 let id = |master: usize| facts.node(masters[master]).id.clone();
                 let goals =
-                    transfers.iter().map(|one| Goal { target: id(one.target), slots: one.slots.clone() });
+                    transfers.iter().map(|one| SlotAssignment { target: id(one.target), slots: one.slots.clone() });
                 changer.reach(&Vec::from_iter(goals), approval)
             }
             Step::Leave => leave(&mut changer.cluster, facts.node(subject), approval, changer.interrupt),

@@ -1,7 +1,7 @@
 //! `--cluster backup`: saves an RDB file of each master, and the nodes as `nodes.json`.
 
 use super::check;
-use super::console::{At, Style, flags_text, ranges_text};
+use super::console::{DisplayAddress, Style, flags_text, ranges_text};
 use super::session::{Failure, Outcome, Session};
 use crate::cluster::{Cluster, Member};
 use client::snapshot::{self, Payload};
@@ -40,7 +40,7 @@ pub(super) fn run(session: &Session) -> Outcome {
 fn save(session: &Session, cluster: &mut Cluster, folder: &Path, problems: usize) -> Outcome {
     for member in cluster.members.iter_mut().filter(|member| member.node.is_master()) {
         let Node { address, id, .. } = &member.node;
-        session.console.step(format_args!("Node {} -> Saving RDB...", At(address)));
+        session.console.step(format_args!("Node {} -> Saving RDB...", DisplayAddress(address)));
         // Sanitize the file name, because the host and ID come from a node.
         let path =
             folder.join(format!("redis-node-{}-{}-{id}.rdb", address.host, address.port).replace('/', "_"));

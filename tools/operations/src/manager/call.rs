@@ -1,6 +1,6 @@
 //! `--cluster call` and `set-timeout`, which send commands to all nodes.
 
-use super::console::{At, Style};
+use super::console::{DisplayAddress, Style};
 use super::session::{Failure, Outcome, Session};
 use client::{ClientError, Value, printable};
 
@@ -18,7 +18,7 @@ pub(super) fn run(session: &Session) -> Outcome {
             continue;
         }
         member.client.set_timeout(None)?;
-        let mut line = format!("{}: ", At(&member.node.address)).into_bytes();
+        let mut line = format!("{}: ", DisplayAddress(&member.node.address)).into_bytes();
         match member.client.connection().call(command) {
             Ok(reply) => write_raw(&mut line, &reply),
             Err(_) => line.extend(b"Failed!"),
@@ -59,7 +59,7 @@ pub(super) fn set_timeout(session: &Session) -> Outcome {
     let mut errors = 0;
     for member in &mut cluster.members {
         let client = &mut member.client;
-        let address = At(&member.node.address);
+        let address = DisplayAddress(&member.node.address);
         let set = client.call(&["CONFIG", "SET", "cluster-node-timeout", &timeout]);
         match set.and_then(|_| client.call(&["CONFIG", "REWRITE"])) {
             Ok(_) => console.warn(format_args!("*** New timeout set for {address}")),

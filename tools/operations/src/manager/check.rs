@@ -1,10 +1,10 @@
 //! `--cluster check` and `info`, and the check with which most other subcommands begin.
 
-use super::console::{At, Console};
+use super::console::{DisplayAddress, Console};
 use super::session::{Failure, Outcome, Session, at, print_member};
 use crate::cluster::{Cluster, Member};
 use crate::keys;
-use crate::plan::repair::Holder;
+use crate::plan::repair::SlotHolder;
 use crate::repairer;
 use client::topology::Direction;
 use common::print_line;
@@ -31,7 +31,7 @@ pub(super) fn print_masters(console: Console, cluster: &mut Cluster) -> Outcome 
         let replicas = cluster.replicas_of(&node.id).len();
         print_line!(
             "{} ({:.8}...) -> {keys} keys | {slots} slots | {replicas} slaves.",
-            At(&node.address),
+            DisplayAddress(&node.address),
             node.id
         );
     }
@@ -92,7 +92,7 @@ pub(super) fn open_slots(console: Console, cluster: &Cluster) -> usize {
             if !slots.is_empty() {
                 console.error(format_args!(
                     "[WARNING] Node {} has slots in {state} state {slots}.",
-                    At(&node.address)
+                    DisplayAddress(&node.address)
                 ));
                 warnings += 1;
             }
@@ -118,7 +118,7 @@ pub(super) fn coverage(console: Console, cluster: &Cluster) -> Vec<u16> {
 }
 
 /// Whether `redis-cli` counts a master as an owner of the slot.
-pub(super) fn is_owner(holder: &&Holder) -> bool {
+pub(super) fn is_owner(holder: &&SlotHolder) -> bool {
     holder.claims || holder.keys > 0
 }
 
@@ -126,7 +126,7 @@ pub(super) fn is_owner(holder: &&Holder) -> bool {
 pub(super) fn shared_slots(
     console: Console,
     cluster: &mut Cluster,
-) -> Result<Vec<(u16, Vec<Holder>)>, Failure> {
+) -> Result<Vec<(u16, Vec<SlotHolder>)>, Failure> {
     console.step("Check for multiple slot owners...");
     let slots: Vec<u16> = (0..SLOT_COUNT as u16).collect();
     let holders = repairer::holders(cluster, &slots)?;
@@ -137,7 +137,7 @@ pub(super) fn shared_slots(
         .collect())
 }
 
-pub(super) fn print_owners(console: Console, cluster: &Cluster, slot: u16, holders: &[Holder]) {
+pub(super) fn print_owners(console: Console, cluster: &Cluster, slot: u16, holders: &[SlotHolder]) {
     let owners = || holders.iter().filter(is_owner);
     console.error(format_args!("[WARNING] Slot {slot} has {} owners:", owners().count()));
     owners().for_each(|owner| console.error(format_args!("    {}", at(cluster, owner.node))));

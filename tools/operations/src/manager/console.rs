@@ -83,7 +83,7 @@ impl Console {
     pub(super) fn report_error(self, error: &Error) {
         match error {
             Error::Node(NodeError { address, cause: ClientError::Reply(text) }) => {
-                self.error(format_args!("Node {} replied with error:\n{}", At(address), printable(text)));
+                self.error(format_args!("Node {} replied with error:\n{}", DisplayAddress(address), printable(text)));
             }
             Error::Node(NodeError { address, cause }) => print_error!("{}", connection_error(address, cause)),
             Error::Conflict { from, to, keys } => {
@@ -91,8 +91,8 @@ impl Console {
                     "*** Found {} key(s) with one value on the source and another on the target.\n    Source \
                      node: {}\n    Target node: {}\n    Keys(s):",
                     keys.len(),
-                    At(from),
-                    At(to)
+                    DisplayAddress(from),
+                    DisplayAddress(to)
                 ));
                 keys.iter().for_each(|key| self.error(format_args!("    - {}", printable(key))));
                 self.error(
@@ -118,7 +118,7 @@ impl Console {
             }
             Event::Replacing => self.warn("*** Replacing target keys..."),
             Event::Discarded { key, node } => {
-                self.warn(format_args!("*** Dropping the copy of {} on {}", printable(key), At(node)))
+                self.warn(format_args!("*** Dropping the copy of {} on {}", printable(key), DisplayAddress(node)))
             }
             Event::Recovering(error) => {
                 self.warn(format_args!("\n*** {error}. Waiting for the cluster to recover..."))
@@ -128,29 +128,29 @@ impl Console {
 }
 
 pub(super) fn connection_error(address: &Address, cause: &ClientError) -> String {
-    let ClientError::Unreachable(_) = cause else { return format!("Error: {}: {cause}", At(address)) };
+    let ClientError::Unreachable(_) = cause else { return format!("Error: {}: {cause}", DisplayAddress(address)) };
     let text = cause.to_string();
     let reason = text
         .trim_start_matches("cannot connect: ")
         .trim_start_matches("failed to lookup address information: ");
     format!(
         "Could not connect to Redis at {}: {}",
-        At(address),
+        DisplayAddress(address),
         reason.split(" (os error").next().unwrap_or(reason)
     )
 }
 
 /// Shows an address as `redis-cli` does: without brackets around an IPv6 address.
-pub(super) struct At<'a>(pub &'a Address);
+pub(super) struct DisplayAddress<'a>(pub &'a Address);
 
-impl Display for At<'_> {
+impl Display for DisplayAddress<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", printable(&self.0.host), self.0.port)
     }
 }
 
 pub(super) fn print_move(slot: u16, source: &Address, target: &Address, keys: u64) {
-    print_line!("Moving slot {slot} from {} to {}: {}", At(source), At(target), ".".repeat(keys as usize));
+    print_line!("Moving slot {slot} from {} to {}: {}", DisplayAddress(source), DisplayAddress(target), ".".repeat(keys as usize));
 }
 
 pub(super) fn ranges_text(ranges: &[SlotRange]) -> String {
@@ -170,7 +170,7 @@ pub(super) fn describe(node: &Node, replicas: usize, indent: &str) -> String {
     let head = format!(
         "{indent}{role}: {} {}\n{indent}   slots:{slots} ({count} slots) {flags}",
         node.id,
-        At(&node.address)
+        DisplayAddress(&node.address)
     );
     match &node.master {
         Some(master) => format!("{head}\n{indent}   replicates {master}"),

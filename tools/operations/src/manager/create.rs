@@ -1,7 +1,7 @@
 //! `--cluster create`.
 
 use super::check;
-use super::console::{At, Console, describe};
+use super::console::{DisplayAddress, Console, describe};
 use super::session::{Failure, Outcome, Session, at, parse_address};
 use crate::cluster::{Cluster, Member};
 use crate::creator;
@@ -41,7 +41,7 @@ fn connect(session: &Session) -> Result<Cluster, Failure> {
             parse_address(&text).ok_or_else(|| Failure::usage(format!("Invalid address format: {text}")))?;
         creator::enlist(&mut members, session.empty_node(session.connect(&address)?)?)?;
     }
-    Ok(Cluster::of_strangers(members, &session.auth))
+    Ok(Cluster::from_members(members, &session.auth))
 }
 
 fn make_plan(session: &Session, cluster: &Cluster) -> Result<Plan, Failure> {
@@ -102,7 +102,7 @@ fn print_planned_nodes(cluster: &Cluster, plan: &Plan) {
                 print_line!(
                     "S: {} {}\n   replicates {}",
                     node.id,
-                    At(&node.address),
+                    DisplayAddress(&node.address),
                     cluster.node(master.node).id
                 );
             }
@@ -127,11 +127,11 @@ fn form(console: Console, cluster: &mut Cluster, plan: &Plan, approval: &Approva
 /// Prints a dot, and from time to time the nodes to which others have no link.
 pub(super) fn print_waiting(console: Console, cluster: &Cluster, seconds: u64) {
     console.write(".");
-    let mut unreachable: BTreeMap<(&str, u16), Vec<At<'_>>> = BTreeMap::new();
+    let mut unreachable: BTreeMap<(&str, u16), Vec<DisplayAddress<'_>>> = BTreeMap::new();
     for member in cluster.members.iter().filter(|_| seconds.is_multiple_of(HINT_SECONDS)) {
         for node in member.view.nodes.iter().filter(|node| !node.is_connected || node.is("handshake")) {
             let bus = (node.address.host.as_str(), node.bus_port.unwrap_or(0));
-            unreachable.entry(bus).or_default().push(At(&member.node.address));
+            unreachable.entry(bus).or_default().push(DisplayAddress(&member.node.address));
         }
     }
     if !unreachable.is_empty() {

@@ -5,8 +5,8 @@ use super::console::{Console, print_move, ranges_text};
 use super::session::{Failure, Outcome, Session, at};
 use crate::cluster::Cluster;
 use crate::event::Event;
-use crate::mover::Mover;
-use crate::plan::repair::{Holder, Repair, repair};
+use crate::mover::SlotMover;
+use crate::plan::repair::{SlotHolder, Repair, repair};
 use crate::{losses, repairer, steady};
 use client::topology::SlotRange;
 use common::approval::{AffectedData, Keys, LossPermit, Plan};
@@ -76,7 +76,7 @@ fn carry_out(session: &Session, cluster: &mut Cluster, plan: &Repair, slots: &[u
         cluster,
         plan,
         slots,
-        &mut Mover { approval, options: session.options.keys, interrupt, observer: &mut observer },
+        &mut SlotMover { approval, options: session.options.keys, interrupt, observer: &mut observer },
     )?;
     for member in &mut cluster.members {
         match member.refresh() {
@@ -93,7 +93,7 @@ fn print_moves(
     cluster: &Cluster,
     slot: u16,
     plan: &Repair,
-    holders: &[Holder],
+    holders: &[SlotHolder],
     moved: usize,
     on_gathered: impl Fn(usize),
 ) {
@@ -129,14 +129,14 @@ fn fix_open_slot(session: &Session, cluster: &mut Cluster, slot: u16) -> Outcome
     Ok(())
 }
 
-fn print_holders(console: Console, cluster: &Cluster, slot: u16, holders: &[Holder]) {
+fn print_holders(console: Console, cluster: &Cluster, slot: u16, holders: &[SlotHolder]) {
     for holder in holders.iter().filter(|holder| !holder.claims && holder.keys > 0) {
         console.warn(format_args!(
             "*** Found keys about slot {slot} in non-owner node {}!",
             at(cluster, holder.node)
         ));
     }
-    let print = |state: &str, has_state: fn(&&Holder) -> bool| {
+    let print = |state: &str, has_state: fn(&&SlotHolder) -> bool| {
         let nodes: Vec<String> =
             holders.iter().filter(has_state).map(|holder| at(cluster, holder.node).to_string()).collect();
         if !nodes.is_empty() {
@@ -184,7 +184,7 @@ const COVERAGE_TEXTS: [(&str, &str, &str); 3] = [
 fn cover(session: &Session, cluster: &mut Cluster, uncovered: &[u16]) -> Outcome {
     let console = session.console;
     console.step("Fixing slots coverage...");
-    let holders: BTreeMap<u16, Vec<Holder>> =
+    let holders: BTreeMap<u16, Vec<SlotHolder>> =
         uncovered.iter().copied().zip(repairer::holders(cluster, uncovered)?).collect();
     let mut outcome = Err(Failure::Printed);
     for (kind, (state, remedy, preposition)) in COVERAGE_TEXTS.into_iter().enumerate() {

@@ -1,7 +1,7 @@
 //! `--cluster import`: moves or copies the keys of a standalone server into a cluster.
 
 use super::check;
-use super::console::{At, Style, connection_error};
+use super::console::{DisplayAddress, Style, connection_error};
 use super::session::{Failure, Outcome, Session, at, parse_address};
 use crate::cluster::Cluster;
 use crate::keys::{self, OnConflict};
@@ -18,7 +18,7 @@ pub(super) fn run(session: &Session) -> Outcome {
     })?;
     let from = parse_address(from)
         .ok_or_else(|| Failure::usage("[ERR] Invalid --cluster-from host. Expected host:port."))?;
-    console.step(format_args!("Importing data from {} to cluster {}", At(&from), At(&seed)));
+    console.step(format_args!("Importing data from {} to cluster {}", DisplayAddress(&from), DisplayAddress(&seed)));
     let cluster = &mut session.load(&seed)?;
     check::require_no_problems(session, cluster)?;
     let source = &mut connect(session, &from)?;
@@ -62,7 +62,7 @@ fn call<A: AsRef<[u8]>>(session: &Session, source: &mut Client, command: &[A]) -
     source.call(command).map_err(|error| match error {
         ClientError::Reply(text) => session.console.fail(format_args!(
             "Source {} replied with error:\n{}",
-            At(source.address()),
+            DisplayAddress(source.address()),
             printable(text)
         )),
         other => other.at(source.address()).into(),

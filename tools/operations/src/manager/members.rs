@@ -1,6 +1,6 @@
 //! `--cluster add-node` and `del-node`.
 
-use super::console::{At, Console};
+use super::console::{DisplayAddress, Console};
 use super::session::{Failure, Outcome, Session, at};
 use super::{check, create};
 use crate::cluster::{Cluster, Member};
@@ -13,13 +13,13 @@ use survey::{Error, Interrupt};
 pub(super) fn add(session: &Session) -> Outcome {
     let console = session.console;
     let (seed, address) = (session.address(1)?, session.address(0)?);
-    console.step(format_args!("Adding node {} to cluster {}", At(&address), At(&seed)));
+    console.step(format_args!("Adding node {} to cluster {}", DisplayAddress(&address), DisplayAddress(&seed)));
     let cluster = &mut session.load(&seed)?;
     check::require_no_problems(session, cluster)?;
     let master = session.options.as_replica.then(|| choose_master(session, cluster)).transpose()?;
     let client = session.connect(&address).map_err(|error| {
         console.report_error(&error);
-        console.fail(format_args!("[ERR] Sorry, can't connect to node {}", At(&address)))
+        console.fail(format_args!("[ERR] Sorry, can't connect to node {}", DisplayAddress(&address)))
     })?;
     let mut member = session.empty_node(client)?;
     let approval = &Approval::without_losses();
@@ -29,7 +29,7 @@ pub(super) fn add(session: &Session) -> Outcome {
     if master.is_none() {
         copy_functions(console, &mut cluster.members[0], &mut member, approval)?;
     }
-    console.step(format_args!("Send CLUSTER MEET to node {} to make it join the cluster.", At(&address)));
+    console.step(format_args!("Send CLUSTER MEET to node {} to make it join the cluster.", DisplayAddress(&address)));
     let new = cluster.members.len();
     cluster.members.push(member);
     if let Some(master) = master {
@@ -73,7 +73,7 @@ fn copy_functions(console: Console, from: &mut Member, to: &mut Member, approval
         ));
         return Ok(());
     }
-    let address = At(&to.node.address).to_string();
+    let address = DisplayAddress(&to.node.address).to_string();
     console.step(format_args!("Send FUNCTION LIST to {address} to check that it has none"));
     let present = membership::list_functions(to).map_err(|error| {
         console.fail(format_args!(">>> Failed on CLUSTER LIST (error = '{}')\r", reason(error)))
@@ -97,7 +97,7 @@ pub(super) fn delete(session: &Session) -> Outcome {
     let console = session.console;
     let interrupt = &Interrupt::default();
     let (seed, given) = (session.address(0)?, session.arg(1));
-    console.step(format_args!("Removing node {given} from cluster {}", At(&seed)));
+    console.step(format_args!("Removing node {given} from cluster {}", DisplayAddress(&seed)));
     let cluster = &mut session.load(&seed)?;
     membership::wait_loaded(cluster, interrupt)?;
     let id = given.to_ascii_lowercase();
@@ -107,14 +107,14 @@ pub(super) fn delete(session: &Session) -> Outcome {
     if node.slot_count() > 0 {
         return Err(console.fail(format_args!(
             "[ERR] Node {} is not empty! Reshard data away and try again.",
-            At(&node.address)
+            DisplayAddress(&node.address)
         )));
     }
     if let Some(member) = cluster.find(&id).map(|member| &mut cluster.members[member])
         && member.node.is_master()
         && member.client.info()?.keys() > 0
     {
-        let address = At(&member.node.address);
+        let address = DisplayAddress(&member.node.address);
         return Err(
             console.fail(format_args!("[ERR] Node {address} is not empty! Run --cluster fix and try again."))
         );
@@ -123,7 +123,7 @@ pub(super) fn delete(session: &Session) -> Outcome {
     let approval = &plan.approve_silently(&membership::KEEP_ALL_KEYS)?;
     console.step("Sending CLUSTER FORGET messages to the cluster...");
     membership::forget(cluster, &id, approval, interrupt, &mut |replica, master| {
-        console.step(format_args!("{} as replica of {}", At(replica), At(master)));
+        console.step(format_args!("{} as replica of {}", DisplayAddress(replica), DisplayAddress(master)));
     })?;
     let Some(removed) = cluster.find(&id) else { return Ok(()) };
     console.step(format_args!(

@@ -1,6 +1,6 @@
 //! What all subcommands need: their arguments, and connections to nodes.
 
-use super::console::{At, Console, describe};
+use super::console::{DisplayAddress, Console, describe};
 use super::options::Options;
 use crate::cluster::{Cluster, Member};
 use crate::membership;
@@ -85,7 +85,7 @@ impl Session {
             Err(NodeError { cause: ClientError::Reply(text), .. }) => printable(text),
             Err(error) => return Err(error.into()),
         };
-        Err(self.console.fail(format_args!("[ERR] Node {} {problem}", At(client.address()))))
+        Err(self.console.fail(format_args!("[ERR] Node {} {problem}", DisplayAddress(client.address()))))
     }
 
     pub(super) fn empty_node(&self, mut client: Client) -> Result<Member, Failure> {
@@ -97,7 +97,7 @@ impl Session {
         Err(self.console.fail(format_args!(
             "[ERR] Node {} is not empty. Either the node already knows other nodes (check with CLUSTER NODES) or \
              contains some key in database 0.",
-            At(&member.node.address)
+            DisplayAddress(&member.node.address)
         )))
     }
 
@@ -110,14 +110,14 @@ impl Session {
                 Error::Node(_) if !absent.is_loading() => self.console.report_error(&absent.error),
                 _ => self
                     .console
-                    .error(format_args!("[ERR] Unable to load info for node {}", At(&absent.node.address))),
+                    .error(format_args!("[ERR] Unable to load info for node {}", DisplayAddress(&absent.node.address))),
             }
         }
         for Member { node, .. } in &cluster.members {
             if let Some(id) = node.master.as_ref().filter(|id| cluster.find(id).is_none()) {
                 self.console.warn(format_args!(
                     "*** WARNING: {} claims to be slave of unknown node ID {id}.",
-                    At(&node.address)
+                    DisplayAddress(&node.address)
                 ));
             }
         }
@@ -125,8 +125,8 @@ impl Session {
     }
 }
 
-pub(super) fn at(cluster: &Cluster, member: usize) -> At<'_> {
-    At(&cluster.node(member).address)
+pub(super) fn at(cluster: &Cluster, member: usize) -> DisplayAddress<'_> {
+    DisplayAddress(&cluster.node(member).address)
 }
 
 pub(super) fn print_member(cluster: &Cluster, member: usize, indent: &str) {

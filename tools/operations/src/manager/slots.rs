@@ -5,8 +5,8 @@ use super::console::{Console, print_move};
 use super::session::{Failure, Outcome, Session, at, print_member};
 use crate::cluster::Cluster;
 use crate::event::Event;
-use crate::job::{self, Goal};
-use crate::mover::Mover;
+use crate::job::{self, SlotAssignment};
+use crate::mover::SlotMover;
 use crate::plan::transfers;
 use crate::steady;
 use client::{Address, printable};
@@ -52,7 +52,7 @@ pub(super) fn reshard(session: &Session) -> Outcome {
     if !options.yes && prompt::ask(question).is_none_or(|answer| answer != "yes") {
         return Err(Failure::Printed);
     }
-    let goals: Vec<Goal> = plan.iter().map(|transfer| Goal::of(cluster, &members, transfer)).collect();
+    let goals: Vec<SlotAssignment> = plan.iter().map(|transfer| SlotAssignment::of(cluster, &members, transfer)).collect();
     with_mover(session, cluster, print_move, |cluster, mover| {
         // One goal after the other, so that the lines have the order of the plan.
         let reached = goals.chunks(1).try_for_each(|goal| job::reach(cluster, goal, mover));
@@ -65,7 +65,7 @@ fn with_mover(
     session: &Session,
     cluster: &mut Cluster,
     on_slot: impl Fn(u16, &Address, &Address, u64),
-    work: impl FnOnce(&mut Cluster, &mut Mover<'_>) -> Outcome,
+    work: impl FnOnce(&mut Cluster, &mut SlotMover<'_>) -> Outcome,
 ) -> Outcome {
     let observer = &mut |event: Event<'_>| match event {
         Event::SlotMoved { slot, keys, source, target } => on_slot(slot, source, target, keys),
@@ -74,7 +74,7 @@ fn with_mover(
     let interrupt = &Interrupt::catch_signals()?;
     work(
         cluster,
-        &mut Mover {
+        &mut SlotMover {
             approval: &Approval::without_losses(),
             options: session.options.keys,
             interrupt,
@@ -180,15 +180,15 @@ pub(super) fn rebalance(session: &Session) -> Outcome {
         let (source, target) = (at(cluster, masters[transfer.source]), at(cluster, masters[transfer.target]));
         (
             format!("Moving {} slots from {source} to {target}", transfer.slots.len()),
-            Goal::of(cluster, &masters, transfer),
+            SlotAssignment::of(cluster, &masters, transfer),
         )
     };
-    let steps: Vec<(String, Goal)> = transfers::reach(&slots, &shares).iter().map(step).collect();
+    let steps: Vec<(String, SlotAssignment)> = transfers::reach(&slots, &shares).iter().map(step).collect();
     run_steps(session, cluster, &steps)
 }
 
 /// Prints the heading of each goal, and a `#` for each of its slots.
-fn run_steps(session: &Session, cluster: &mut Cluster, steps: &[(String, Goal)]) -> Outcome {
+fn run_steps(session: &Session, cluster: &mut Cluster, steps: &[(String, SlotAssignment)]) -> Outcome {
     let console = session.console;
     if session.options.simulate {
         steps.iter().for_each(|(heading, goal)| print_line!("{heading}\n{}", "#".repeat(goal.slots.len())));

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 
 /// One master's state for a slot.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct Holder {
+pub struct SlotHolder {
     pub node: usize,
     /// The master says that it owns the slot.
     pub claims: bool,
@@ -26,7 +26,7 @@ pub enum State {
     },
 }
 
-impl Holder {
+impl SlotHolder {
     pub fn is_migrating(&self) -> bool {
         matches!(self.state, State::Migrating { .. })
     }
@@ -61,7 +61,7 @@ impl Repair {
 }
 
 /// Plans the repair of a slot. Returns `None` if there are no holders.
-pub fn repair(holders: &[Holder]) -> Option<Repair> {
+pub fn repair(holders: &[SlotHolder]) -> Option<Repair> {
     // Of equal holders, `min_by_key` returns the first.
     let owner = holders.iter().min_by_key(|holder| {
         Reverse((holder.claims, holder.keys, !holder.is_migrating(), holder.state == State::Importing))
@@ -101,7 +101,7 @@ mod tests {
     const TO_NOBODY: State = State::Migrating { to: None };
 
     fn plan(holders: &[(bool, u64, State)]) -> Repair {
-        let holder = |(node, &(claims, keys, state))| Holder { node, claims, keys, state };
+        let holder = |(node, &(claims, keys, state))| SlotHolder { node, claims, keys, state };
         repair(&holders.iter().enumerate().map(holder).collect::<Vec<_>>()).unwrap()
     }
 

@@ -1,4 +1,4 @@
-//! Plans `add-node` and `remove-node`. A node is an index into the [`Facts`].
+//! Plans `add-node` and `remove-node`. A node is an index into the [`ResizePlanner`].
 
 use super::transfers::{self, Transfer};
 use client::topology::Node;
@@ -6,11 +6,11 @@ use survey::Error;
 use survey::machines::MASTERS_MIN;
 
 /// The members of a cluster, and then its absent nodes.
-pub struct Facts(pub Vec<NodeFacts>);
+pub struct ResizePlanner(pub Vec<PlannedNode>);
 
-pub struct NodeFacts {
+pub struct PlannedNode {
     pub node: Node,
-    pub standing: Standing,
+    pub standing: Membership,
     /// The number of replicas that the node needs to accept writes as a master.
     pub needed_replicas: usize,
     /// Whether the node is a master that rejects writes because it has too few replicas.
@@ -18,7 +18,7 @@ pub struct NodeFacts {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum Membership {
     Member,
     Absent,
     /// The node will join as an empty master, regardless of its current role.
@@ -51,16 +51,16 @@ pub enum Step {
     Note(String),
 }
 
-impl Facts {
+impl ResizePlanner {
     pub fn node(&self, node: usize) -> &Node {
         &self.0[node].node
     }
 
     fn masters(&self) -> Vec<usize> {
         let is_master = |&at: &usize| match self.0[at].standing {
-            Standing::Member => self.node(at).is_master(),
-            Standing::Absent => false,
-            Standing::New => true,
+            Membership::Member => self.node(at).is_master(),
+            Membership::Absent => false,
+            Membership::New => true,
         };
         (0..self.0.len()).filter(is_master).collect()
     }
@@ -97,7 +97,7 @@ impl Facts {
 
     /// Returns the steps for joining. A node added by an earlier run already has the cluster's settings.
     fn joining(&self, master: Option<usize>) -> impl Iterator<Item = Step> {
-        let is_new = self.0.iter().any(|node| node.standing == Standing::New);
+        let is_new = self.0.iter().any(|node| node.standing == Membership::New);
         is_new.then_some(Step::Align).into_iter().chain([Step::Join { master }])
     }
 
@@ -118,7 +118,7 @@ impl Facts {
     /// Whether a master without slots needs replicas to accept writes, and has enough with `new`.
     fn completes_shard(&self, master: usize, new: usize) -> bool {
         let others =
-            self.replicas_of(master).filter(|&at| at != new && self.0[at].standing == Standing::Member);
+            self.replicas_of(master).filter(|&at| at != new && self.0[at].standing == Membership::Member);
         let count = others.chain([new]).filter(|&replica| !self.node(replica).is("nofailover")).count();
         let master = &self.0[master];
         let needed = master.needed_replicas.max(master.lacks_replicas.into());
@@ -170,21 +170,21 @@ impl Facts {
 
 #[cfg(test)]
 mod tests {
-    use super::Standing::{Absent, Member, New};
+    use super::Membership::{Absent, Member, New};
     use super::*;
     use client::Address;
     use client::topology::View;
 
     /// Returns three masters with slots, and then further nodes, each with its master if it is a replica.
-    fn facts(further: &[(Standing, Option<usize>)]) -> Facts {
+    fn facts(further: &[(Membership, Option<usize>)]) -> ResizePlanner {
         let nodes = [(Member, None); 3].iter().chain(further).enumerate().map(|(at, &(standing, master))| {
             let role = master.map_or("master -".to_owned(), |master| format!("slave {master:040}"));
             let slots = ["0-5460", "5461-10922", "10923-16383"].get(at).unwrap_or(&"");
             let line = format!("{at:040} 10.0.0.{at}:1@2 myself,{role} 0 0 1 connected {slots}");
             let node = View::parse(line.trim(), &Address::local(1)).expect("a valid line").nodes.remove(0);
-            NodeFacts { node, standing, needed_replicas: 0, lacks_replicas: false }
+            PlannedNode { node, standing, needed_replicas: 0, lacks_replicas: false }
         });
-        Facts(nodes.collect())
+        ResizePlanner(nodes.collect())
     }
 
     /// Returns the number of slots that the steps give to a node.

@@ -12,9 +12,9 @@ use local::options::Topology;
 use local::process;
 use nix::sys::signal::Signal;
 use operations::cluster::Cluster;
-use operations::job::{self, Goal};
+use operations::job::{self, SlotAssignment};
 use operations::keys::KeyOptions;
-use operations::mover::Mover;
+use operations::mover::SlotMover;
 use operations::{handover, replicas, steady};
 use std::slice;
 use survey::Error;
@@ -169,7 +169,7 @@ pub(super) fn move_slot(slot: u16, port: Option<u16>, deployment: &TempDeploymen
         return Err(Error::refused(&target.address, "is a replica, so it cannot own a slot"));
     }
     let port = target.address.port;
-    let goal = Goal { target: target.id.clone(), slots: vec![slot] };
+    let goal = SlotAssignment { target: target.id.clone(), slots: vec![slot] };
     let running_replicas = cluster.replicas_of(&goal.target).len() as u64;
     let client = &mut cluster.members[member].client;
     if client.info()?.number("connected_slaves") > Some(running_replicas) {
@@ -177,7 +177,7 @@ pub(super) fn move_slot(slot: u16, port: Option<u16>, deployment: &TempDeploymen
         client.request(&["CLIENT", "KILL", "TYPE", "replica"])?;
         ready::wait(deployment, None)?;
     }
-    let mut mover = Mover {
+    let mut mover = SlotMover {
         approval: &Approval::without_losses(),
         options: KeyOptions::default(),
         interrupt: deployment.interrupt,

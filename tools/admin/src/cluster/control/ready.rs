@@ -29,7 +29,7 @@ pub(super) fn wait(deployment: &TempDeployment<'_>, timeout_ms: Option<u64>) -> 
 /// Connects to the running nodes of a cluster.
 pub(super) fn cluster(local: &LocalDeployment<'_>) -> Result<Cluster, Error> {
     let members = running(local).map(|node| Member::connect(&node.address(), &local.auth));
-    Ok(Cluster::of_strangers(members.collect::<Result<_, _>>()?, &local.auth))
+    Ok(Cluster::from_members(members.collect::<Result<_, _>>()?, &local.auth))
 }
 
 fn check_cluster(local: &LocalDeployment<'_>) -> Result<(), Error> {
