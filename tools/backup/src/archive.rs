@@ -10,7 +10,7 @@ use persistence::gzip::skip_padding;
 use persistence::rdb::{LargeValueInfo, ScanMode};
 use protocol::SLOT_COUNT;
 use protocol::slot_set::SlotSet;
-use records::{DatabaseMap, End, ReadError, Record};
+use records::{DatabaseMap, ReadSummary, ReadError, Record};
 use std::collections::VecDeque;
 use std::io::{self, BufReader, Read};
 use std::ops::Range;
@@ -213,7 +213,7 @@ impl RdbFile {
 
     /// Fails if more data follows the end of the RDB file, such as the commands of an AOF. Zero padding is accepted,
     /// because Azure rounds the size of its exports up to whole pages.
-    pub fn check_end(&self, end: &End) -> Result<(), Error> {
+    pub fn check_end(&self, end: &ReadSummary) -> Result<(), Error> {
         if [0, EOF_MARK_BYTES].contains(&(self.bytes - end.offset)) {
             return Ok(());
         }
@@ -248,7 +248,7 @@ impl RdbFile {
         &self,
         input: &mut dyn Read,
         visit: impl FnMut(Record<'_>) -> Result<(), ReadError>,
-    ) -> Result<End, Error> {
+    ) -> Result<ReadSummary, Error> {
         self.scan(input, ScanMode::Checking, visit)
     }
 
@@ -257,7 +257,7 @@ impl RdbFile {
         &self,
         large: &[LargeValueInfo],
         visit: impl FnMut(Record<'_>) -> Result<(), ReadError>,
-    ) -> Result<End, Error> {
+    ) -> Result<ReadSummary, Error> {
         let starts = [0].into_iter().chain(large.iter().map(|value| value.range.end));
         let ends = large.iter().map(|value| value.range.start).chain([self.bytes]);
         let sections = starts.zip(ends).map(|(start, end)| self.section(start..end));
@@ -269,7 +269,7 @@ impl RdbFile {
         input: &mut dyn Read,
         pass: ScanMode<'_>,
         mut visit: impl FnMut(Record<'_>) -> Result<(), ReadError>,
-    ) -> Result<End, Error> {
+    ) -> Result<ReadSummary, Error> {
         let mut visit = |record: Record<'_>| record.mapped(self.map).map_or(Ok(()), &mut visit);
         records::read(input, pass, self.slots(), &mut visit).map_err(|error| self.error(error))
     }

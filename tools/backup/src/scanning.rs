@@ -6,7 +6,7 @@
 use crate::deployment::{Layout, Shard};
 use client::{Address, Auth, Client, Info, MasterLink, Value};
 use protocol::slot_set::SlotSet;
-use records::{KeyReader, Pace};
+use records::{KeyReader, RateLimiter};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -37,7 +37,7 @@ pub(crate) type Listing<T> = Result<Result<T, Error>, Error>;
 
 impl Node {
     /// `wait_s` is the time that DUMP may take for a large value.
-    pub(crate) fn open(shard: &Shard, auth: &Auth, pace: &Arc<Pace>, wait_s: u32) -> Result<Node, Error> {
+    pub(crate) fn open(shard: &Shard, auth: &Auth, pace: &Arc<RateLimiter>, wait_s: u32) -> Result<Node, Error> {
         let mut auth = auth.clone();
         auth.socket.timeouts.io = auth.socket.timeouts.io.max(Some(Duration::from_secs(wait_s.into())));
         let (reader, info) = KeyReader::new(Client::open(&shard.master, &auth)?, pace.clone())?;

@@ -20,24 +20,24 @@ const HYPERLOGLOG_BYTES_MAX: usize = 16 + 2 * hyperloglog::REGISTERS;
 
 /// Hashes a sequence of strings.
 #[derive(Default)]
-struct Tuple(Vec<u8>);
+struct TupleHasher(Vec<u8>);
 
-impl Tuple {
-    fn bytes(&mut self, bytes: &[u8]) -> &mut Tuple {
+impl TupleHasher {
+    fn bytes(&mut self, bytes: &[u8]) -> &mut TupleHasher {
         self.0.extend_from_slice(&(bytes.len() as u64).to_le_bytes());
         self.0.extend_from_slice(bytes);
         self
     }
 
-    fn number(&mut self, number: u64) -> &mut Tuple {
+    fn number(&mut self, number: u64) -> &mut TupleHasher {
         self.bytes(&number.to_le_bytes())
     }
 
-    fn element(&mut self, element: Element<'_>) -> &mut Tuple {
+    fn element(&mut self, element: Element<'_>) -> &mut TupleHasher {
         self.bytes(element.text(&mut itoa::Buffer::new()))
     }
 
-    fn id(&mut self, id: StreamId) -> &mut Tuple {
+    fn id(&mut self, id: StreamId) -> &mut TupleHasher {
         self.bytes(&id.to_bytes())
     }
 
@@ -55,7 +55,7 @@ impl Tuple {
 
 #[derive(Default)]
 struct Digest {
-    tuple: Tuple,
+    tuple: TupleHasher,
     content: u128,
     elements: u64,
     /// For a string or Bloom filter that comes in pieces.
@@ -175,7 +175,7 @@ impl Digest {
 }
 
 /// Hashes a JSON document, ignoring member order and number representation, which vary between servers.
-fn of_json(root: View<'_>, tuple: &mut Tuple) -> u128 {
+fn of_json(root: View<'_>, tuple: &mut TupleHasher) -> u128 {
     let mut sum = 0;
     let mut open = vec![(0_u128, root)];
     while let Some((path, value)) = open.pop() {
@@ -254,10 +254,10 @@ fn or_unreadable(outcome: Outcome) -> Option<Summary> {
 }
 
 /// Opens a part of a file.
-pub(crate) type Sections<'s> = &'s dyn Fn(Range<u64>) -> Box<dyn Read + 's>;
+pub(crate) type OpenSection<'s> = &'s dyn Fn(Range<u64>) -> Box<dyn Read + 's>;
 
 /// Summarizes a key of a file. A large value is read once more.
-pub(crate) fn of_saved(raw: &RawKey<'_>, sections: Sections<'_>) -> Option<Summary> {
+pub(crate) fn of_saved(raw: &RawKey<'_>, sections: OpenSection<'_>) -> Option<Summary> {
     or_unreadable(match raw.body {
         ValueBody::Small(value) => of_small(raw.form, value, &raw.supplement, raw.expire_at_ms),
         _ => of_large(raw.form, &mut sections(raw.range.clone()), &raw.supplement, raw.expire_at_ms),

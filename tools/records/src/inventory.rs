@@ -1,10 +1,10 @@
 //! Collects the summaries of all keys of a side, and pairs them with those of the other side.
 
 use crate::coverage::Shortfall;
-use crate::digest::{self, Sections};
+use crate::digest::{self, OpenSection};
 use crate::live::{KeyReader, Names};
 use crate::read::Key;
-use crate::recheck::Reading;
+use crate::recheck::KeyReading;
 use crate::spill::{self, Spill, put_number, take_number};
 use crate::summary::Summary;
 use protocol::slot_set::SlotSet;
@@ -28,13 +28,13 @@ impl Scope {
 
 /// The summaries that one thread has collected.
 #[derive(Default)]
-pub struct Inventory {
+pub struct KeySummaries {
     spill: Spill,
     name: Vec<u8>,
     data: Vec<u8>,
 }
 
-impl Inventory {
+impl KeySummaries {
     fn add(&mut self, db: u64, key: &[u8], summary: Option<Summary>, scope: &Scope) -> Result<(), Error> {
         let Some(summary) = summary else { return Ok(()) };
         self.name.clear();
@@ -47,7 +47,7 @@ impl Inventory {
     }
 
     /// Adds a key of a file, if it is in the scope.
-    pub fn add_saved(&mut self, key: &Key<'_>, scope: &Scope, sections: Sections<'_>) -> Result<(), Error> {
+    pub fn add_saved(&mut self, key: &Key<'_>, scope: &Scope, sections: OpenSection<'_>) -> Result<(), Error> {
         if scope.db.is_some_and(|db| db != key.db)
             || !scope.slots.contains(key.slot)
             || !scope.matches_name(&key.raw.key)
@@ -86,7 +86,7 @@ pub struct Mismatch<'m> {
 
 /// Calls `visit` for each key that differs between the sides. Returns the number of identical keys.
 pub fn pair_keys(
-    sides: [&[Inventory]; 2],
+    sides: [&[KeySummaries]; 2],
     visit: &mut dyn FnMut(Mismatch<'_>) -> Result<(), Error>,
 ) -> Result<u64, Error> {
     let spills = [0, 1].map(|side| sides[side].iter().map(move |inventory| (side, &inventory.spill)));
@@ -113,7 +113,7 @@ pub fn pair_keys(
 }
 
 /// Reads keys of the selected database.
-pub fn read_summaries(reader: &mut KeyReader, keys: &[&[u8]]) -> Result<Vec<Reading>, Error> {
+pub fn read_summaries(reader: &mut KeyReader, keys: &[&[u8]]) -> Result<Vec<KeyReading>, Error> {
     let mut names = Names::default();
     keys.iter().for_each(|key| names.push(key));
     let mut values = Vec::new();
@@ -122,5 +122,5 @@ pub fn read_summaries(reader: &mut KeyReader, keys: &[&[u8]]) -> Result<Vec<Read
         Ok(())
     })?;
     let readings = values.into_iter().zip(positions);
-    Ok(readings.map(|((is_large, summary), position)| Reading { summary, position, is_large }).collect())
+    Ok(readings.map(|((is_large, summary), position)| KeyReading { summary, position, is_large }).collect())
 }

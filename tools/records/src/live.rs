@@ -4,9 +4,9 @@
 
 use crate::coverage::{Coverage, Shortfall};
 use crate::monitor::{Monitor, unix_ms};
-use crate::pace::Pace;
+use crate::pace::RateLimiter;
 use crate::pieces::{PieceError, PieceReader};
-use crate::replies::{Dump, Head, checked_head, head, receive_dump, receive_time_ms, unexpected, with_bulk};
+use crate::replies::{Dump, ReplyHeader, checked_head, head, receive_dump, receive_time_ms, unexpected, with_bulk};
 use client::{Client, ClientError, Info};
 use keyspace::types::Limits;
 use std::collections::VecDeque;
@@ -144,7 +144,7 @@ pub struct KeyReader {
     /// The number of keys like the last ones that fit into a pipeline. It matters if sizes are unknown or too low, as for
     /// compressed strings.
     window: usize,
-    pub pace: Arc<Pace>,
+    pub pace: Arc<RateLimiter>,
     monitor: Monitor,
     /// Set during a scan.
     coverage: Option<Coverage>,
@@ -152,7 +152,7 @@ pub struct KeyReader {
 
 impl KeyReader {
     /// Creates a reader, and also returns the node's INFO.
-    pub fn new(mut client: Client, pace: Arc<Pace>) -> Result<(KeyReader, Info), Error> {
+    pub fn new(mut client: Client, pace: Arc<RateLimiter>) -> Result<(KeyReader, Info), Error> {
         let asked_ms = unix_ms();
         let info = client.info()?;
         // The node read its clock at some point between our request and its reply.
@@ -231,7 +231,7 @@ impl KeyReader {
         self.flush()?;
         let mut redirects = false;
         for _ in 0..REDIRECT_PROBES {
-            if let Head::Error(error) = self.receive_head()? {
+            if let ReplyHeader::Error(error) = self.receive_head()? {
                 // A cluster node checks permissions first, so NOPERM can hide a redirect.
                 redirects |=
                     ["MOVED", "CLUSTERDOWN"].contains(&error.code()) || self.monitor.info.is_in_cluster();
@@ -296,9 +296,9 @@ impl KeyReader {
     fn receive_names(&mut self, names: &mut Names) -> Result<Vec<u8>, ClientError> {
         let connection = self.client.connection();
         connection.flush()?;
-        let Head::Array(2) = checked_head(connection)? else { return Err(unexpected()) };
+        let ReplyHeader::Array(2) = checked_head(connection)? else { return Err(unexpected()) };
         let cursor = with_bulk(connection, <[u8]>::to_vec)?;
-        let Head::Array(count) = checked_head(connection)? else { return Err(unexpected()) };
+        let ReplyHeader::Array(count) = checked_head(connection)? else { return Err(unexpected()) };
         names.clear();
         for _ in 0..count {
             with_bulk(connection, |name| names.push(name))?;
@@ -383,11 +383,11 @@ impl KeyReader {
             self.flush()?;
             for _ in numbers {
                 sizes.push(match self.receive_head()? {
-                    Head::Integer(bytes) => u64::try_from(bytes).ok(),
-                    Head::Null => Some(0),
-                    Head::Error(error) if error.is_unavailable() || error.code() == "WRONGTYPE" => None,
-                    Head::Error(error) => return Err(self.failure(error)),
-                    Head::Bulk(_) | Head::Array(_) => return Err(self.failure(unexpected())),
+                    ReplyHeader::Integer(bytes) => u64::try_from(bytes).ok(),
+                    ReplyHeader::Null => Some(0),
+                    ReplyHeader::Error(error) if error.is_unavailable() || error.code() == "WRONGTYPE" => None,
+                    ReplyHeader::Error(error) => return Err(self.failure(error)),
+                    ReplyHeader::Bulk(_) | ReplyHeader::Array(_) => return Err(self.failure(unexpected())),
                 });
             }
         }
@@ -485,7 +485,7 @@ impl KeyReader {
     }
 
     /// Returns the reply that PEXPIRETIME has, or would have.
-    fn receive_expiry(&mut self, sent_ms: i64) -> Result<Head, Error> {
+    fn receive_expiry(&mut self, sent_ms: i64) -> Result<ReplyHeader, Error> {
         let base_ms = match self.expiry_method {
             ExpiryMethod::Absolute => 0,
             ExpiryMethod::ServerClock => {
@@ -494,7 +494,7 @@ impl KeyReader {
             ExpiryMethod::LocalClock => sent_ms,
         };
         Ok(match self.receive_head()? {
-            Head::Integer(time_ms @ 0..) => Head::Integer(base_ms.saturating_add(time_ms)),
+            ReplyHeader::Integer(time_ms @ 0..) => ReplyHeader::Integer(base_ms.saturating_add(time_ms)),
             other => other,
         })
     }
@@ -540,12 +540,12 @@ impl KeyReader {
         self.queue_expiry(key);
         self.flush()?;
         let dump = match self.receive_expiry(self.now_ms())? {
-            Head::Integer(..=-2) => Dump::Absent,
-            Head::Integer(at_ms) => {
+            ReplyHeader::Integer(..=-2) => Dump::Absent,
+            ReplyHeader::Integer(at_ms) => {
                 Dump::Small { expire_at_ms: (at_ms >= 0).then_some(at_ms), payload: &payload }
             }
-            Head::Error(error) if error.is_unavailable() => Dump::refused(&error),
-            Head::Error(error) => return Err(self.failure(error)),
+            ReplyHeader::Error(error) if error.is_unavailable() => Dump::refused(&error),
+            ReplyHeader::Error(error) => return Err(self.failure(error)),
             _ => return Err(self.failure(unexpected())),
         };
         visit(at, dump)
@@ -559,7 +559,7 @@ impl KeyReader {
         self.client.connection().flush().map_err(|error| self.failure(error))
     }
 
-    fn receive_head(&mut self) -> Result<Head, Error> {
+    fn receive_head(&mut self) -> Result<ReplyHeader, Error> {
         head(self.client.connection()).map_err(|error| self.failure(error))
     }
 

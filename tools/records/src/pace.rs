@@ -7,16 +7,16 @@ use survey::clock::Stopwatch;
 /// The minimum number of batches into which one second's keys are divided.
 const STEPS_PER_S: u64 = 20;
 
-pub struct Pace {
+pub struct RateLimiter {
     keys_per_s: Option<u64>,
     watch: Stopwatch,
     /// When the next keys may be read.
     due_us: Mutex<u64>,
 }
 
-impl Pace {
-    pub fn new(keys_per_s: Option<u64>) -> Pace {
-        Pace {
+impl RateLimiter {
+    pub fn new(keys_per_s: Option<u64>) -> RateLimiter {
+        RateLimiter {
             keys_per_s: keys_per_s.map(|rate| rate.max(1)),
             watch: Stopwatch::start(),
             due_us: Mutex::new(0),

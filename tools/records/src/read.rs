@@ -77,7 +77,7 @@ impl From<Error> for ReadError {
     }
 }
 
-pub struct End {
+pub struct ReadSummary {
     pub checksum: Checksum,
     pub offset: u64,
     /// The number of keys that were left out.
@@ -90,7 +90,7 @@ pub fn read(
     pass: ScanMode<'_>,
     mut slots: SlotSet,
     visit: &mut dyn FnMut(Record<'_>) -> Result<(), ReadError>,
-) -> Result<End, ReadError> {
+) -> Result<ReadSummary, ReadError> {
     let mut scanner = Scanner::new(file, pass);
     let mut db = 0;
     let mut other_keys = 0;
@@ -125,7 +125,7 @@ pub fn read(
             ScannedRecord::Other(_) => {}
         }
     };
-    Ok(End { checksum, offset: scanner.offset(), other_keys })
+    Ok(ReadSummary { checksum, offset: scanner.offset(), other_keys })
 }
 
 /// Which keys are restored.

@@ -6,7 +6,7 @@
 
 use crate::live::Position;
 use crate::summary::Summary;
-use crate::verdict::{Difference, Rules, Verdict};
+use crate::verdict::{Difference, CompareRules, Verdict};
 use std::collections::VecDeque;
 
 /// How long a key must be unchanged on both sides before a difference is confirmed.
@@ -16,7 +16,7 @@ const SPANS_MAX: usize = 4;
 /// The number of conflicting reads at the same offset needed to confirm that a changing key differs.
 const CONFLICTS_MIN: u32 = 2;
 
-pub struct Reading {
+pub struct KeyReading {
     /// `None` if the key does not exist.
     pub summary: Option<Summary>,
     pub position: Position,
@@ -62,10 +62,10 @@ pub enum Stage {
     Last,
 }
 
-pub struct Suspect {
+pub struct SuspectKey {
     pub db: u64,
     pub key: Vec<u8>,
-    /// Whether any reading [was large](Reading::is_large).
+    /// Whether any reading [was large](KeyReading::is_large).
     pub is_large: bool,
     scanned: [Option<Summary>; 2],
     /// The latest span of each side comes first.
@@ -77,9 +77,9 @@ pub struct Suspect {
     conflicts: u32,
 }
 
-impl Suspect {
+impl SuspectKey {
     /// `scanned` has the key as the scan of each side has found it.
-    pub fn new(db: u64, key: Vec<u8>, scanned: [Option<Summary>; 2], is_file: [bool; 2]) -> Suspect {
+    pub fn new(db: u64, key: Vec<u8>, scanned: [Option<Summary>; 2], is_file: [bool; 2]) -> SuspectKey {
         let (first, last) = Default::default();
         let span = |side: usize| Span {
             summary: scanned[side].clone(),
@@ -91,7 +91,7 @@ impl Suspect {
         };
         let spans = [0, 1].map(|side| is_file[side].then(|| span(side)).into_iter().collect());
         let (has_changed, fresh_readings) = Default::default();
-        Suspect {
+        SuspectKey {
             db,
             key,
             is_large: false,
@@ -147,7 +147,7 @@ impl Suspect {
     }
 
     /// Records a read. `at_ms` can come from any monotonic clock.
-    pub fn note(&mut self, side: usize, Reading { summary, position, is_large }: Reading, at_ms: u64) {
+    pub fn note(&mut self, side: usize, KeyReading { summary, position, is_large }: KeyReading, at_ms: u64) {
         self.is_large |= is_large;
         self.fresh_readings[side] += 1;
         let spans = &mut self.spans[side];
@@ -171,7 +171,7 @@ impl Suspect {
         }
     }
 
-    fn compare(&self, rules: &Rules, [a, b]: [&Span; 2]) -> Verdict {
+    fn compare(&self, rules: &CompareRules, [a, b]: [&Span; 2]) -> Verdict {
         match rules.compare([a.summary.as_ref(), b.summary.as_ref()]) {
             Verdict::Different(Difference::StreamCounters) if self.is_replicated() => {
                 Verdict::UnreplicatedCounters
@@ -181,7 +181,7 @@ impl Suspect {
     }
 
     /// Looks for equal readings that are comparable.
-    fn equality(&self, rules: &Rules) -> Option<Verdict> {
+    fn equality(&self, rules: &CompareRules) -> Option<Verdict> {
         if !self.is_replicated() {
             return Some(self.compare(rules, self.latest()?)).filter(Verdict::is_equal);
         }
@@ -190,7 +190,7 @@ impl Suspect {
     }
 
     /// Whether more reads are unlikely to change the verdict.
-    fn is_settled(&self, rules: &Rules, spans: [&Span; 2], stage: Stage) -> bool {
+    fn is_settled(&self, rules: &CompareRules, spans: [&Span; 2], stage: Stage) -> bool {
         if stage != Stage::Thorough {
             return spans
                 .iter()
@@ -198,13 +198,13 @@ impl Suspect {
                 .all(|(span, first)| span.readings >= 2 || span.summary == *first);
         }
         // The key or a field may have expired according to the faster clock, in which case the other side is just late.
-        let later = Rules { now_ms: [rules.now_ms[0].max(rules.now_ms[1]); 2], ..*rules };
+        let later = CompareRules { now_ms: [rules.now_ms[0].max(rules.now_ms[1]); 2], ..*rules };
         spans.iter().all(|span| span.until_ms - span.since_ms >= QUIET_MS)
             && !self.compare(&later, spans).is_equal()
     }
 
     /// Returns `None` if the key must be read again.
-    pub fn decide(&mut self, rules: &Rules, stage: Stage) -> Option<Verdict> {
+    pub fn decide(&mut self, rules: &CompareRules, stage: Stage) -> Option<Verdict> {
         if let Some(equal) = self.equality(rules) {
             return Some(equal);
         }
@@ -238,14 +238,14 @@ mod tests {
 
     /// Each step has a side, its offset, and its value. Returns the first verdict, which comes at the last step at the latest.
     fn verdict(history: Option<u64>, steps: &[(usize, u64, u128)]) -> Verdict {
-        let mut suspect = Suspect::new(0, Vec::new(), [None, None], [false; 2]);
+        let mut suspect = SuspectKey::new(0, Vec::new(), [None, None], [false; 2]);
         let decided = steps.iter().zip(1..).find_map(|(&(side, offset, content), number)| {
             let kind = Kind::Known(Type::String);
             let summary = Some(Summary { kind, content, expire_at_ms: None, details: Details::default() });
             let position = Position { history, is_replica: side == 1, first: offset, last: offset };
-            suspect.note(side, Reading { summary, position, is_large: false }, number * QUIET_MS);
+            suspect.note(side, KeyReading { summary, position, is_large: false }, number * QUIET_MS);
             suspect.decide(
-                &Rules::default(),
+                &CompareRules::default(),
                 if number == steps.len() as u64 { Stage::Last } else { Stage::Thorough },
             )
         });

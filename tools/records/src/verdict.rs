@@ -36,7 +36,7 @@ impl Verdict {
 }
 
 #[derive(Clone, Copy, Default)]
-pub struct Rules {
+pub struct CompareRules {
     /// The Unix time by the clock of each side.
     pub now_ms: [i64; 2],
     pub tolerance_ms: u64,
@@ -45,7 +45,7 @@ pub struct Rules {
 /// Clock skew below this may be just measurement error.
 const SKEW_MS_MIN: u64 = 1000;
 
-impl Rules {
+impl CompareRules {
     /// Whether two expiration times match within the tolerance. Allows for clock skew, because a tool that copies the
     /// remaining TTL shifts the absolute time.
     fn is_near(&self, a_ms: i64, b_ms: i64) -> bool {
@@ -138,7 +138,7 @@ mod tests {
     #[test]
     fn each_side_expires_by_its_own_clock() {
         use Verdict::{Different, Equal, Gone, NearTtl};
-        let rules = Rules { now_ms: [10_000, 15_000], tolerance_ms: 100 };
+        let rules = CompareRules { now_ms: [10_000, 15_000], tolerance_ms: 100 };
         let key = |at_ms| Some(hash(1, Some(at_ms), &[]));
         for (a, b, expected) in [
             (key(12_000), key(12_000), Equal),
@@ -160,6 +160,6 @@ mod tests {
     #[test]
     fn an_unreadable_key_is_never_equal() {
         let key = Summary::unreadable("denied".into());
-        assert_eq!(Rules::default().compare([Some(&key); 2]), Verdict::Unknown("on A, denied".into()));
+        assert_eq!(CompareRules::default().compare([Some(&key); 2]), Verdict::Unknown("on A, denied".into()));
     }
 }

@@ -9,7 +9,7 @@ use crate::storage::{Listing, Location};
 use crate::{manifest, series};
 use client::printable;
 use persistence::rdb::ScanMode;
-use records::{Inventory, Record, Scope};
+use records::{KeySummaries, Record, Scope};
 use std::io::Read;
 use std::path::Path;
 use survey::Error;
@@ -55,7 +55,7 @@ impl Files {
         Ok(Files { archive, description, definitions: Vec::new() })
     }
 
-    pub(super) fn read(&mut self, scope: &Scope, progress: &Progress) -> Result<Vec<Inventory>, Error> {
+    pub(super) fn read(&mut self, scope: &Scope, progress: &Progress) -> Result<Vec<KeySummaries>, Error> {
         let manifest = self.archive.manifest.as_ref();
         progress.bar.inc_length(manifest.and_then(|manifest| manifest.keys()).unwrap_or(0));
         let lacking =
@@ -72,7 +72,7 @@ fn read_file(
     file: &RdbFile,
     scope: &Scope,
     progress: &Progress,
-    inventory: &mut Inventory,
+    inventory: &mut KeySummaries,
     definitions: &mut Definitions,
 ) -> Result<(), Error> {
     let (mut keys, sections) = (0, |range| file.section(range) as Box<dyn Read>);

@@ -7,7 +7,7 @@ use super::side::{Side, clocks};
 use crate::patience::{sleep, unix_ms};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
-use records::{Mismatch, Rules, Stage, Suspect, Verdict};
+use records::{Mismatch, CompareRules, Stage, SuspectKey, Verdict};
 use survey::Error;
 use survey::clock::{POLL_MS, Stopwatch};
 use survey::table::plural;
@@ -36,7 +36,7 @@ pub(super) struct Rechecker<'j> {
 /// The keys that wait for a verdict.
 pub(super) struct Queue {
     slots: [SlotSet; 2],
-    suspects: Vec<Suspect>,
+    suspects: Vec<SuspectKey>,
     name_bytes: usize,
     unequal: u64,
     watch: Stopwatch,
@@ -54,8 +54,8 @@ impl Rechecker<'_> {
         Queue { slots, suspects: Vec::new(), name_bytes: 0, unequal: 0, watch: Stopwatch::start() }
     }
 
-    fn rules(&self, key: &[u8], unix_ms: i64) -> Rules {
-        Rules { now_ms: clocks(self.sides, Slot::of(key), unix_ms), tolerance_ms: self.args.ttl_tolerance }
+    fn rules(&self, key: &[u8], unix_ms: i64) -> CompareRules {
+        CompareRules { now_ms: clocks(self.sides, Slot::of(key), unix_ms), tolerance_ms: self.args.ttl_tolerance }
     }
 
     pub(super) fn add(
@@ -73,7 +73,7 @@ impl Rechecker<'_> {
             return Ok(());
         }
         let is_file = self.sides.each_ref().map(|side| side.servers().is_none());
-        queue.suspects.push(Suspect::new(db, key.to_vec(), sides, is_file));
+        queue.suspects.push(SuspectKey::new(db, key.to_vec(), sides, is_file));
         queue.name_bytes += key.len();
         if queue.suspects.len() >= SUSPECTS_MAX || queue.name_bytes >= NAME_BYTES_MAX {
             // Leave constantly changing keys for the end, when rounds are short.
@@ -99,7 +99,7 @@ impl Rechecker<'_> {
     /// Reads keys in rounds until at most `left` remain. Those that change are read `group_size` at a time.
     fn recheck(
         &mut self,
-        suspects: &mut Vec<Suspect>,
+        suspects: &mut Vec<SuspectKey>,
         queue: &mut Queue,
         left: usize,
         group_size: usize,
@@ -116,7 +116,7 @@ impl Rechecker<'_> {
             self.progress
                 .line(|| format!("Rechecking {}. Differences so far: {differences}.", plural(keys, "key")));
             let stage = if round >= 2 && began.elapsed_ms() >= limit_ms { Stage::Last } else { early };
-            let (mut hot, mut calm): (Vec<_>, Vec<_>) = suspects.drain(..).partition(Suspect::is_hot);
+            let (mut hot, mut calm): (Vec<_>, Vec<_>) = suspects.drain(..).partition(SuspectKey::is_hot);
             let watch = Stopwatch::start();
             self.step(&mut calm, queue, stage)?;
             suspects.append(&mut calm);
@@ -140,16 +140,16 @@ impl Rechecker<'_> {
     /// Reads hot keys in quick succession, until a replica has reached the offset at which its master was read.
     fn follow(
         &mut self,
-        few: &mut Vec<Suspect>,
+        few: &mut Vec<SuspectKey>,
         queue: &mut Queue,
         stage: Stage,
         wait_ms: u64,
     ) -> Result<(), Error> {
         let watch = Stopwatch::start();
-        few.iter_mut().for_each(Suspect::begin_anew);
+        few.iter_mut().for_each(SuspectKey::begin_anew);
         for steps in 1.. {
             self.step(few, queue, stage)?;
-            if steps >= 2 && (watch.elapsed_ms() >= wait_ms || !few.iter().any(Suspect::waits_for_replica)) {
+            if steps >= 2 && (watch.elapsed_ms() >= wait_ms || !few.iter().any(SuspectKey::waits_for_replica)) {
                 break;
             }
         }
@@ -157,7 +157,7 @@ impl Rechecker<'_> {
     }
 
     /// Reads keys once more, and removes those that have a verdict.
-    fn step(&mut self, suspects: &mut Vec<Suspect>, queue: &mut Queue, stage: Stage) -> Result<(), Error> {
+    fn step(&mut self, suspects: &mut Vec<SuspectKey>, queue: &mut Queue, stage: Stage) -> Result<(), Error> {
         for (number, side) in self.sides.iter_mut().enumerate() {
             let Side::Servers(servers) = side else { continue };
             let mut wanted = Vec::from_iter(suspects.iter_mut().filter(|suspect| suspect.wants(number)));

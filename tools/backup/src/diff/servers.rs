@@ -14,7 +14,7 @@ use common::progress::counted;
 use operations::cluster::{require_one_node, view_of};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
-use records::{Inventory, Pace, Reading, Scope, Summary};
+use records::{KeySummaries, RateLimiter, KeyReading, Scope, Summary};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use survey::Error;
@@ -34,7 +34,7 @@ pub(super) struct Servers {
     /// The warnings about evictions on earlier connections.
     evictions: Vec<String>,
     owners: SlotOwnership,
-    pace: Arc<Pace>,
+    pace: Arc<RateLimiter>,
     wait_s: u32,
 }
 
@@ -52,7 +52,7 @@ impl Servers {
         if only_node {
             require_one_node(&seed, deployment.auth())?;
         }
-        let pace = Arc::new(Pace::new(args.rate));
+        let pace = Arc::new(RateLimiter::new(args.rate));
         let wait_s = args.wait;
         let (nodes, gaps, owners) = Default::default();
         Ok(Servers { deployment, only_node, nodes, gaps, evictions: Vec::new(), owners, pace, wait_s })
@@ -140,7 +140,7 @@ impl Servers {
     }
 
     /// Reads all keys. Begins again if a scan may have missed some, because they have moved or a node was replaced.
-    pub(super) fn read(&mut self, scope: &Scope, progress: &Progress) -> Result<Vec<Inventory>, Error> {
+    pub(super) fn read(&mut self, scope: &Scope, progress: &Progress) -> Result<Vec<KeySummaries>, Error> {
         let mut patience = RetryDeadline::new(self.wait_s);
         let mut scans = 0;
         patience.bar = progress.bar.clone();
@@ -170,7 +170,7 @@ impl Servers {
         scope: &Scope,
         progress: &Progress,
         has_read: &mut bool,
-    ) -> Result<Vec<Inventory>, Error> {
+    ) -> Result<Vec<KeySummaries>, Error> {
         let (gaps, read_keys, abort) = (Mutex::new(BTreeMap::new()), Mutex::new(0), AbortFlag::default());
         let expected = self.nodes.iter().map(|node| node.info.keys()).sum();
         progress.bar.inc_length(expected);
@@ -179,7 +179,7 @@ impl Servers {
             progress.advance(keys).and_then(|()| abort.check())
         };
         let wanted = self.nodes.iter_mut().filter(|node| node.slots.count_common(&scope.slots) > 0);
-        let outcome = in_few_threads(wanted.collect(), &abort, |inventory: &mut Inventory, node| {
+        let outcome = in_few_threads(wanted.collect(), &abort, |inventory: &mut KeySummaries, node| {
             let scope = Scope { slots: scope.slots.and(&node.slots), ..scope.clone() };
             while let Some(db) = node.next_database(scope.db)? {
                 let reader = &mut node.reader;
@@ -210,7 +210,7 @@ impl Servers {
     }
 
     /// Reads keys, each with its database.
-    pub(super) fn read_keys(&mut self, keys: &[(u64, &[u8])]) -> Result<Vec<Reading>, Error> {
+    pub(super) fn read_keys(&mut self, keys: &[(u64, &[u8])]) -> Result<Vec<KeyReading>, Error> {
         self.retry(|Servers { nodes, .. }| {
             let mut groups = BTreeMap::<_, Vec<usize>>::new();
             for (at, (db, key)) in keys.iter().enumerate() {
@@ -239,13 +239,13 @@ impl Servers {
     }
 }
 
-fn same(summary: Option<Summary>, count: usize) -> Vec<Reading> {
+fn same(summary: Option<Summary>, count: usize) -> Vec<KeyReading> {
     (0..count)
-        .map(|_| Reading { summary: summary.clone(), position: Default::default(), is_large: false })
+        .map(|_| KeyReading { summary: summary.clone(), position: Default::default(), is_large: false })
         .collect()
 }
 
-fn read_in(node: &mut Node, db: u64, names: &[&[u8]]) -> Result<Vec<Reading>, Error> {
+fn read_in(node: &mut Node, db: u64, names: &[&[u8]]) -> Result<Vec<KeyReading>, Error> {
     match node.reader.select(db) {
         // A node can lack the database, as in a cluster.
         Err(Error::Node(error)) if error.cause.is_unavailable() => {

@@ -6,7 +6,7 @@ use super::progress::Progress;
 use super::servers::Servers;
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
-use records::{Inventory, Scope};
+use records::{KeySummaries, Scope};
 use survey::Error;
 
 pub(super) enum Side {
@@ -34,7 +34,7 @@ impl Side {
         }
     }
 
-    pub(super) fn read(&mut self, scope: &Scope, progress: &Progress) -> Result<Vec<Inventory>, Error> {
+    pub(super) fn read(&mut self, scope: &Scope, progress: &Progress) -> Result<Vec<KeySummaries>, Error> {
         match self {
             Side::Files(files) => files.read(scope, progress),
             Side::Servers(servers) => servers.read(scope, progress),

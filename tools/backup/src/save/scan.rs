@@ -13,7 +13,7 @@ use client::RestoreState;
 use common::parallel::in_parallel;
 use common::{print_error, print_line, progress};
 use operations::restarted;
-use records::{Export, Pace, dialect_of};
+use records::{Export, RateLimiter, dialect_of};
 use ring::digest::{Context, SHA256};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
@@ -73,7 +73,7 @@ pub(super) fn attempt(
 
 fn connect(deployment: &mut Deployment, args: &Backup) -> Result<(SlotOwnership, Vec<Node>), Error> {
     let layout = layout(deployment, args)?;
-    let pace = Arc::new(Pace::new(args.rate));
+    let pace = Arc::new(RateLimiter::new(args.rate));
     let owners = if args.only_node { SlotOwnership::default() } else { SlotOwnership::check(deployment, &layout, false)? };
     let mut nodes =
         in_parallel(&layout.shards, |shard| Node::open(shard, deployment.auth(), &pace, args.access.wait))?;
