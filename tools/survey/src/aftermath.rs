@@ -5,22 +5,22 @@
 use std::io::Write;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-struct Texts {
+struct InterruptMessages {
     /// `None` if the command changes nothing, or the text has been printed.
     current: Option<String>,
     after_approval: Option<&'static str>,
 }
 
-static TEXTS: Mutex<Texts> = Mutex::new(Texts { current: None, after_approval: None });
+static TEXTS: Mutex<InterruptMessages> = Mutex::new(InterruptMessages { current: None, after_approval: None });
 
-fn texts() -> MutexGuard<'static, Texts> {
+fn texts() -> MutexGuard<'static, InterruptMessages> {
     TEXTS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Declares that the command changes something. `after_approval` applies as soon as a plan is approved.
 pub fn declare(after_approval: &'static str) {
     *texts() =
-        Texts { current: Some("Nothing has changed.".to_owned()), after_approval: Some(after_approval) };
+        InterruptMessages { current: Some("Nothing has changed.".to_owned()), after_approval: Some(after_approval) };
 }
 
 /// Notes that a plan is approved.

@@ -20,7 +20,7 @@ pub struct Request {
 
 /// Rows from all nodes.
 #[derive(Clone, Default, Debug, Serialize)]
-pub struct Part<Row> {
+pub struct DetailTable<Row> {
     pub rows: Vec<Row>,
     /// Sentences that say what is missing, and why.
     pub notes: Vec<String>,

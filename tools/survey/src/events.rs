@@ -18,7 +18,7 @@ const AGE_MAX_MS: u64 = 23 * 3_600_000;
 const TOGETHER_MS: u64 = 60_000;
 
 /// A node in the last overview.
-struct Seen {
+struct PreviousNode {
     /// The node, which keeps its previous state while a query is pending.
     node: Node,
     /// The address of the first node of its shard.
@@ -29,7 +29,7 @@ struct Seen {
 
 #[derive(Default)]
 pub(crate) struct Events {
-    nodes: HashMap<String, Seen>,
+    nodes: HashMap<String, PreviousNode>,
     events: VecDeque<Event>,
 }
 
@@ -69,7 +69,7 @@ impl Events {
             let earlier = before.as_ref().filter(|_| node.state == State::Connecting);
             let node = Node { state: earlier.map_or(node.state, |seen| seen.node.state), ..node.clone() };
             let run_id = run_id.map(str::to_owned).or(before.and_then(|before| before.run_id));
-            seen.insert(node.id.clone(), Seen { node, master: master.address.clone(), run_id });
+            seen.insert(node.id.clone(), PreviousNode { node, master: master.address.clone(), run_id });
         }
         self.nodes = seen;
         self.add_starts(overview, starts);
@@ -106,7 +106,7 @@ fn last_failover(sample: &Sample) -> Option<(u64, String)> {
     Some((sample.dashboard.number("last_failover_age_ms")?, change))
 }
 
-fn changes(before: &Seen, node: &Node, run_id: Option<&str>) -> Vec<String> {
+fn changes(before: &PreviousNode, node: &Node, run_id: Option<&str>) -> Vec<String> {
     let mut changes = Vec::new();
     if before.node.address != node.address {
         changes.push(format!("was previously {}", before.node.address));

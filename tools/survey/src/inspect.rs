@@ -1,6 +1,6 @@
 //! Reads the clients, the slow log, and the hot slots and keys of one node. The rows lack the address of the node.
 
-use super::details::{ClientRow, KeyRow, Part, Request, SlotRow, SlowRow};
+use super::details::{ClientRow, KeyRow, DetailTable, Request, SlotRow, SlowRow};
 use super::link::{CLIENT_NAME, Link, Refusal, count, field, pairs};
 use client::{ClientError, Info, Value, attribute, printable};
 use std::cmp::Reverse;
@@ -27,15 +27,15 @@ pub(crate) const UNREQUESTED_MS: u64 = 15_000;
 /// The maximum length of a name, key or command.
 const TEXT_BYTES_MAX: usize = 256;
 
-type Rows<Row> = Result<Part<Row>, ClientError>;
+type Rows<Row> = Result<DetailTable<Row>, ClientError>;
 
 /// The parts that were asked for.
 #[derive(Clone, Default)]
-pub struct Parts {
-    pub clients: Option<Part<ClientRow>>,
-    pub slow_log: Option<Part<SlowRow>>,
-    pub hot_slots: Option<Part<SlotRow>>,
-    pub hot_keys: Option<Part<KeyRow>>,
+pub struct NodeDetails {
+    pub clients: Option<DetailTable<ClientRow>>,
+    pub slow_log: Option<DetailTable<SlowRow>>,
+    pub hot_slots: Option<DetailTable<SlotRow>>,
+    pub hot_keys: Option<DetailTable<KeyRow>>,
 }
 
 /// The keys, and the CPU time and the bytes in and out, of each slot.
@@ -43,9 +43,9 @@ type SlotCounters = BTreeMap<u16, (u64, [Option<u64>; 3])>;
 
 #[derive(Default)]
 pub(crate) struct Inspector {
-    clients: Part<ClientRow>,
+    clients: DetailTable<ClientRow>,
     clients_due_ms: u64,
-    hot_slots: Part<SlotRow>,
+    hot_slots: DetailTable<SlotRow>,
     slots_due_ms: u64,
     slots: Option<(u64, SlotCounters)>,
     /// Why the last HOTKEYS START has failed.
@@ -58,18 +58,18 @@ impl Inspector {
         link: &mut Link,
         request: &Request,
         info: &Info,
-    ) -> Result<Parts, ClientError> {
+    ) -> Result<NodeDetails, ClientError> {
         let now_ms = link.now_ms();
         if request.clients && now_ms >= self.clients_due_ms {
             self.read_clients(link, info.number("connected_clients").unwrap_or(0))?;
         }
         let is_unwanted = !request.hot_slots && now_ms >= self.slots_due_ms + UNREQUESTED_MS;
         if is_unwanted || !info.is_master() {
-            (self.hot_slots, self.slots) = (Part::default(), None);
+            (self.hot_slots, self.slots) = (DetailTable::default(), None);
         } else if request.hot_slots && (self.slots.is_none() || now_ms >= self.slots_due_ms) {
             self.hot_slots = self.read_slots(link)?;
         }
-        Ok(Parts {
+        Ok(NodeDetails {
             clients: request.clients.then(|| self.clients.clone()),
             slow_log: request.slow_log.then(|| slow_log(link)).transpose()?,
             hot_slots: request.hot_slots.then(|| self.hot_slots.clone()),
@@ -115,7 +115,7 @@ impl Inspector {
         };
         let now_ms = link.now_ms();
         let counters = slot_counters(&reply);
-        let mut part = Part { rows: slot_rows(&counters, now_ms, self.slots.as_ref()), notes: Vec::new() };
+        let mut part = DetailTable { rows: slot_rows(&counters, now_ms, self.slots.as_ref()), notes: Vec::new() };
         if !counters.is_empty() && counters.values().all(|(_, work)| *work == [None; 3]) {
             part.notes.push(
                 "only keys are counted. For more, run CONFIG SET cluster-slot-stats-enabled yes".into(),
@@ -148,12 +148,12 @@ impl Inspector {
         let state = if is_active { "keys are being tracked" } else { "tracking has ended" };
         let refusal = self.tracking_refusal.iter().filter(|refusal| refusal.is_denied);
         let notes = refusal.map(|refusal| refusal.reason.clone()).chain([state.to_owned()]);
-        Ok(Part { rows: rows.take(ROWS_MAX).collect(), notes: notes.collect() })
+        Ok(DetailTable { rows: rows.take(ROWS_MAX).collect(), notes: notes.collect() })
     }
 }
 
-fn missing<Row>(reason: String) -> Part<Row> {
-    Part { rows: Vec::new(), notes: vec![reason] }
+fn missing<Row>(reason: String) -> DetailTable<Row> {
+    DetailTable { rows: Vec::new(), notes: vec![reason] }
 }
 
 fn text(bytes: &[u8]) -> String {
@@ -164,7 +164,7 @@ fn text(bytes: &[u8]) -> String {
 }
 
 /// Parses CLIENT LIST, without the connection of the survey.
-fn clients(list: &str, own_id: Option<u64>) -> Part<ClientRow> {
+fn clients(list: &str, own_id: Option<u64>) -> DetailTable<ClientRow> {
     let number = |line, name| attribute(line, ' ', name).and_then(|n| n.parse::<u64>().ok()).unwrap_or(0);
     let mut lines: Vec<&str> = list.lines().filter(|line| Some(number(line, "id")) != own_id).collect();
     lines.sort_by_cached_key(|line| (Reverse(number(line, "tot-mem")), number(line, "idle")));
@@ -186,7 +186,7 @@ fn clients(list: &str, own_id: Option<u64>) -> Part<ClientRow> {
             output_bytes: number(line, "omem"),
         }
     });
-    Part { rows: rows.collect(), notes: Vec::new() }
+    DetailTable { rows: rows.collect(), notes: Vec::new() }
 }
 
 fn is_monitoring(client_name: &str) -> bool {
@@ -211,7 +211,7 @@ fn slow_log(link: &mut Link) -> Rows<SlowRow> {
         })
     };
     Ok(match link.optional(&["SLOWLOG", "GET", "64"])? {
-        Ok(reply) => Part { rows: reply.items().iter().filter_map(row).collect(), notes: Vec::new() },
+        Ok(reply) => DetailTable { rows: reply.items().iter().filter_map(row).collect(), notes: Vec::new() },
         Err(refusal) => missing(refusal.reason),
     })
 }

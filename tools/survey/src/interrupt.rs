@@ -15,10 +15,10 @@ static HAS_SIGNAL: AtomicBool = AtomicBool::new(false);
 
 /// The number of signals so far. Functions that wait must check it, and return after the first signal.
 #[derive(Clone, Default)]
-pub struct Interrupt(Arc<Received>);
+pub struct Interrupt(Arc<ReceivedSignals>);
 
 #[derive(Default)]
-struct Received {
+struct ReceivedSignals {
     count: AtomicUsize,
     last: AtomicI32,
 }

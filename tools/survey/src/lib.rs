@@ -65,7 +65,7 @@ use std::time::Duration;
 use target::{Failure, Target, Targets};
 
 pub use client::topology::SlotRange;
-pub use details::{ClientRow, CommandRow, KeyRow, Part, Request, SlotRow, SlowRow};
+pub use details::{ClientRow, CommandRow, KeyRow, DetailTable, Request, SlotRow, SlowRow};
 pub use error::Error;
 pub use in_sync::{InSync, InSyncStatus, ReplicationMode};
 pub use inspect::KEY_TRACKING_S;

@@ -21,9 +21,9 @@ const ERROR_PAUSE_MS: u64 = 5_000;
 
 /// The time at which a link began waiting for its node, readable from other threads.
 #[derive(Clone)]
-pub struct Waiting(Arc<AtomicU64>);
+pub struct WaitTimer(Arc<AtomicU64>);
 
-impl Waiting {
+impl WaitTimer {
     const NOT: u64 = u64::MAX;
 
     pub fn for_ms(&self, now_ms: u64) -> u64 {
@@ -44,14 +44,14 @@ pub struct Refusal {
 }
 
 /// The result of an optional command. The outer error ends the connection, and the inner one does not.
-pub(crate) type Optional<T> = Result<Result<T, Refusal>, ClientError>;
+pub(crate) type OptionalReply<T> = Result<Result<T, Refusal>, ClientError>;
 
 pub struct Link {
     pub address: Address,
     /// The credentials to try, in order.
     logins: Vec<Auth>,
     clock: Stopwatch,
-    pub waiting: Waiting,
+    pub waiting: WaitTimer,
     pub client: Option<Client>,
     /// The commands that were refused, with the time of the next attempt.
     refusals: HashMap<String, (Refusal, u64)>,
@@ -69,7 +69,7 @@ pub struct Link {
 
 impl Link {
     pub fn new(address: Address, logins: Vec<Auth>, clock: Stopwatch) -> Link {
-        let waiting = Waiting(Arc::new(AtomicU64::new(Waiting::NOT)));
+        let waiting = WaitTimer(Arc::new(AtomicU64::new(WaitTimer::NOT)));
         Link {
             address,
             logins,
@@ -106,7 +106,7 @@ impl Link {
             self.waiting.set(self.now_ms());
             talk(self.client.insert(client))
         });
-        self.waiting.set(Waiting::NOT);
+        self.waiting.set(WaitTimer::NOT);
         result
     }
 
@@ -171,7 +171,7 @@ impl Link {
     /// command is not sent for a while.
     ///
     /// Requires: the link is connected. An error of the login would count as a refusal of this command.
-    pub fn optional(&mut self, args: &[&str]) -> Optional<Value> {
+    pub fn optional(&mut self, args: &[&str]) -> OptionalReply<Value> {
         let line = args.join(" ");
         let now_ms = self.now_ms();
         if let Some((refusal, _)) = self.refusals.get(&line).filter(|(_, until_ms)| now_ms < *until_ms) {
@@ -194,7 +194,7 @@ impl Link {
 
     /// Like [`Link::optional`], for admin commands. Checks with ACL DRYRUN first if permitted, to avoid leaving a
     /// denial in ACL LOG.
-    pub fn privileged(&mut self, args: &[&str]) -> Optional<Value> {
+    pub fn privileged(&mut self, args: &[&str]) -> OptionalReply<Value> {
         if let Some(user) = self.user.clone() {
             match self.optional(&[&["ACL", "DRYRUN", &user], args].concat())? {
                 Ok(verdict) if verdict.text() != "OK" => {

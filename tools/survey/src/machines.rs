@@ -45,7 +45,7 @@ pub fn spread<'a>(shards: &[Shard<'a>]) -> Vec<&'a Node> {
     let mut masters: Vec<&Node> = shards.iter().map(|shard| shard.master).collect();
     loop {
         let counts = masters_per_machine(shards, &masters);
-        let chains = counts.keys().filter_map(|from| relief(shards, &masters, &counts, from));
+        let chains = counts.keys().filter_map(|from| rebalancing_chain(shards, &masters, &counts, from));
         let Some(chain) = chains.min_by_key(Vec::len) else { return masters };
         chain.into_iter().for_each(|(shard, node)| masters[shard] = node);
     }
@@ -53,7 +53,7 @@ pub fn spread<'a>(shards: &[Shard<'a>]) -> Vec<&'a Node> {
 
 /// Returns the shortest chain of failovers that takes a master from the machine `from`, and adds one to a machine with
 /// at least two fewer. The machines between them lose one and get one.
-fn relief<'a>(
+fn rebalancing_chain<'a>(
     shards: &[Shard<'a>],
     masters: &[&'a Node],
     counts: &BTreeMap<&str, usize>,
@@ -80,7 +80,7 @@ fn relief<'a>(
 }
 
 /// Returns a machine whose loss leaves no majority of the masters, with the number of its masters.
-fn decisive<'a>(shards: &[Shard<'a>], masters: &[&'a Node]) -> Option<(&'a str, usize)> {
+fn critical_machine<'a>(shards: &[Shard<'a>], masters: &[&'a Node]) -> Option<(&'a str, usize)> {
     let (host, count) = masters_per_machine(shards, masters).into_iter().max_by_key(|(_, count)| *count)?;
     (!is_majority(masters.len() - count, masters.len())).then_some((host, count))
 }
@@ -100,8 +100,8 @@ pub fn warnings(view: &View) -> Vec<String> {
             "fewer than {MASTERS_MIN} masters have slots, so no replica can be elected if one of them fails. Add \
              masters on other machines with 'balas cluster add-node'"
         ));
-    } else if let Some((host, count)) = decisive(&shards, &masters) {
-        let remedy = match decisive(&shards, &spread(&shards)) {
+    } else if let Some((host, count)) = critical_machine(&shards, &masters) {
+        let remedy = match critical_machine(&shards, &spread(&shards)) {
             None => "'balas cluster rebalance --roles' spreads them",
             Some(_) => "Failovers cannot fix this: add nodes on more machines",
         };

@@ -1,7 +1,7 @@
 //! Merges the optional details collected from all nodes.
 
-use super::details::{CommandRow, Part, Request};
-use super::inspect::{Parts, ROWS_MAX, heat};
+use super::details::{CommandRow, DetailTable, Request};
+use super::inspect::{NodeDetails, ROWS_MAX, heat};
 use super::layout::{Layout, by_text};
 use super::overview::{Kind, Overview};
 use super::probe::Sample;
@@ -48,7 +48,7 @@ pub(crate) fn add_details(overview: &mut Overview, request: &Request, layout: &L
     });
 }
 
-impl<Row> Part<Row> {
+impl<Row> DetailTable<Row> {
     fn keep_first<Key: Ord>(&mut self, order: impl FnMut(&Row) -> Key) {
         self.rows.sort_by_cached_key(order);
         self.rows.truncate(ROWS_MAX);
@@ -65,9 +65,9 @@ fn sentences<'a>(mut notes: Vec<(&'a str, &'a String)>, sources: &'a Sources) ->
 
 fn join<Row: Clone>(
     sources: &Sources,
-    part_of: fn(&Parts) -> &Option<Part<Row>>,
+    part_of: fn(&NodeDetails) -> &Option<DetailTable<Row>>,
     node_of: fn(&mut Row) -> &mut String,
-) -> Part<Row> {
+) -> DetailTable<Row> {
     let mut rows = Vec::new();
     let mut notes = Vec::new();
     for (address, sample) in sources {
@@ -82,10 +82,10 @@ fn join<Row: Clone>(
             rows.push(row);
         }
     }
-    Part { rows, notes: sentences(notes, sources) }
+    DetailTable { rows, notes: sentences(notes, sources) }
 }
 
-fn commands(sources: &Sources) -> Part<CommandRow> {
+fn commands(sources: &Sources) -> DetailTable<CommandRow> {
     let mut notes = Vec::new();
     let mut sums: BTreeMap<&str, CommandUse> = BTreeMap::new();
     for (address, sample) in sources {
@@ -111,7 +111,7 @@ fn commands(sources: &Sources) -> Part<CommandRow> {
             p99_us: recent.and_then(|rates| rates.latency.p99_us()),
         }
     };
-    let mut part = Part { rows: sums.into_iter().map(row).collect(), notes: sentences(notes, sources) };
+    let mut part = DetailTable { rows: sums.into_iter().map(row).collect(), notes: sentences(notes, sources) };
     part.keep_first(|row| Reverse(((row.calls_per_s.unwrap_or(0.0) * 1000.0) as u64, row.calls)));
     part
 }

@@ -5,7 +5,7 @@ use client::{ClientError, Info, Value, attribute, printable};
 use std::collections::BTreeSet;
 
 /// A command that the Sentinels send.
-pub struct Need {
+pub struct RequiredCommand {
     /// The command name, including any subcommand.
     pub name: &'static str,
     arguments: &'static [&'static str],
@@ -13,13 +13,13 @@ pub struct Need {
     pub is_for_handover: bool,
 }
 
-const fn need(name: &'static str, arguments: &'static [&'static str]) -> Need {
-    Need { name, arguments, is_for_handover: false }
+const fn need(name: &'static str, arguments: &'static [&'static str]) -> RequiredCommand {
+    RequiredCommand { name, arguments, is_for_handover: false }
 }
 
 const HELLO_CHANNEL: &str = "__sentinel__:hello";
 
-const OF_SERVERS: &[Need] = &[
+const SERVER_COMMANDS: &[RequiredCommand] = &[
     need("PING", &[]),
     need("INFO", &[]),
     need("SUBSCRIBE", &[HELLO_CHANNEL]),
@@ -29,17 +29,17 @@ const OF_SERVERS: &[Need] = &[
     need("CONFIG REWRITE", &[]),
     need("CLIENT KILL", &["TYPE", "normal"]),
     need("EXEC", &[]),
-    Need { is_for_handover: true, ..need("FAILOVER", &[]) },
-    Need { is_for_handover: true, ..need("CLIENT PAUSE", &["1", "WRITE"]) },
-    Need { is_for_handover: true, ..need("CLIENT UNPAUSE", &[]) },
+    RequiredCommand { is_for_handover: true, ..need("FAILOVER", &[]) },
+    RequiredCommand { is_for_handover: true, ..need("CLIENT PAUSE", &["1", "WRITE"]) },
+    RequiredCommand { is_for_handover: true, ..need("CLIENT UNPAUSE", &[]) },
 ];
 
-const OF_SENTINELS: &[Need] = &[
+const SENTINEL_COMMANDS: &[RequiredCommand] = &[
     need("PUBLISH", &[HELLO_CHANNEL, "hello"]),
     need("SENTINEL IS-MASTER-DOWN-BY-ADDR", &["host", "1", "1", "*"]),
 ];
 
-impl Need {
+impl RequiredCommand {
     /// Returns the name that `rename-command` takes.
     pub fn command(&self) -> &'static str {
         self.name.split(' ').next().unwrap_or(self.name)
@@ -48,7 +48,7 @@ impl Need {
 
 /// Why a node would refuse a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Obstacle {
+pub enum RejectionReason {
     /// This user of the Sentinels lacks the permission.
     Denied(String),
     Removed,
@@ -58,15 +58,15 @@ pub enum Obstacle {
 
 /// The result for one node.
 #[derive(Clone, Default)]
-pub struct Needs {
-    pub unmet: Vec<(&'static Need, Obstacle)>,
+pub struct CommandCheck {
+    pub unmet: Vec<(&'static RequiredCommand, RejectionReason)>,
     /// Why the result is incomplete.
     pub doubt: Option<String>,
 }
 
-impl Needs {
-    pub(crate) fn of_server(link: &mut Link, info: &Info) -> Result<Needs, ClientError> {
-        let mut needs = Needs::default();
+impl CommandCheck {
+    pub(crate) fn of_server(link: &mut Link, info: &Info) -> Result<CommandCheck, ClientError> {
+        let mut needs = CommandCheck::default();
         needs.find_unknown_commands(link, info)?;
         let Some(clients) = needs.ask(link, &["CLIENT", "LIST", "TYPE", "pubsub"])? else { return Ok(needs) };
         let clients = clients.text();
@@ -85,15 +85,15 @@ impl Needs {
         if users.is_empty() {
             needs.doubt.get_or_insert("no Sentinel is connected under its name".to_owned());
         }
-        needs.find_denials(link, &users, OF_SERVERS).map(|()| needs)
+        needs.find_denials(link, &users, SERVER_COMMANDS).map(|()| needs)
     }
 
     /// Checks that a Sentinel accepts the commands that other Sentinels send to it.
-    pub(crate) fn of_sentinel(link: &mut Link) -> Result<Needs, ClientError> {
-        let mut needs = Needs::default();
+    pub(crate) fn of_sentinel(link: &mut Link) -> Result<CommandCheck, ClientError> {
+        let mut needs = CommandCheck::default();
         let Some(clients) = needs.ask(link, &["CLIENT", "LIST"])? else { return Ok(needs) };
         let users = users_of(&clients.text(), |name| name.starts_with("sentinel-") && name.ends_with("-cmd"));
-        needs.find_denials(link, &users, OF_SENTINELS).map(|()| needs)
+        needs.find_denials(link, &users, SENTINEL_COMMANDS).map(|()| needs)
     }
 
     /// Runs a command. If the node rejects it, records the reason and returns `None`.
@@ -109,7 +109,7 @@ impl Needs {
     }
 
     fn find_unknown_commands(&mut self, link: &mut Link, info: &Info) -> Result<(), ClientError> {
-        let commands = Vec::from_iter(BTreeSet::from_iter(OF_SERVERS.iter().map(Need::command)));
+        let commands = Vec::from_iter(BTreeSet::from_iter(SERVER_COMMANDS.iter().map(RequiredCommand::command)));
         let Some(reply) = self.ask(link, &[&["COMMAND", "INFO"], &commands[..]].concat())? else {
             return Ok(());
         };
@@ -121,13 +121,13 @@ impl Needs {
         let listed = self.ask(link, &["COMMAND", "LIST"])?;
         let listed =
             listed.map(|list| Vec::from_iter(list.items().iter().map(|name| name.text().to_uppercase())));
-        for need in OF_SERVERS.iter().filter(|need| unknown.contains(&need.command())) {
+        for need in SERVER_COMMANDS.iter().filter(|need| unknown.contains(&need.command())) {
             // Redis lists a renamed command under its original name. Balas lists the new one, with the usual subcommands.
             let is_removed = listed.as_ref().is_some_and(|listed| match need.name.split_once(' ') {
                 Some((_, subcommand)) => !listed.iter().any(|name| name.ends_with(&format!("|{subcommand}"))),
                 None => !info.is_balas() && !listed.iter().any(|name| name == need.name),
             });
-            self.unmet.push((need, if is_removed { Obstacle::Removed } else { Obstacle::Renamed }));
+            self.unmet.push((need, if is_removed { RejectionReason::Removed } else { RejectionReason::Renamed }));
         }
         Ok(())
     }
@@ -136,7 +136,7 @@ impl Needs {
         &mut self,
         link: &mut Link,
         users: &BTreeSet<String>,
-        all: &'static [Need],
+        all: &'static [RequiredCommand],
     ) -> Result<(), ClientError> {
         let known = Vec::from_iter(
             all.iter().filter(|need| self.unmet.iter().all(|(other, _)| other.name != need.name)),
@@ -144,14 +144,14 @@ impl Needs {
         for (user, need) in users.iter().flat_map(|user| known.iter().map(move |need| (user, *need))) {
             match self.may_run(link, user, need)? {
                 Some(true) => {}
-                Some(false) => self.unmet.push((need, Obstacle::Denied(printable(user)))),
+                Some(false) => self.unmet.push((need, RejectionReason::Denied(printable(user)))),
                 None => break,
             }
         }
         Ok(())
     }
 
-    fn may_run(&mut self, link: &mut Link, user: &str, need: &Need) -> Result<Option<bool>, ClientError> {
+    fn may_run(&mut self, link: &mut Link, user: &str, need: &RequiredCommand) -> Result<Option<bool>, ClientError> {
         let words = ["ACL", "DRYRUN", user]
             .into_iter()
             .chain(need.name.split(' '))

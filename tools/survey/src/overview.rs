@@ -1,6 +1,6 @@
 //! The result of a poll. Texts from nodes have no control characters, but are not escaped for HTML.
 
-use super::details::{ClientRow, CommandRow, KeyRow, Part, SlotRow, SlowRow};
+use super::details::{ClientRow, CommandRow, KeyRow, DetailTable, SlotRow, SlowRow};
 use super::in_sync::InSync;
 use client::Address;
 use client::topology::SlotRange;
@@ -23,15 +23,15 @@ pub struct Overview {
     pub totals: Totals,
     /// Command statistics, most frequent first. This and the following fields are set only if the
     /// [`Request`](super::Request) asks for them.
-    pub commands: Option<Part<CommandRow>>,
+    pub commands: Option<DetailTable<CommandRow>>,
     /// Clients, sorted by memory usage in descending order.
-    pub clients: Option<Part<ClientRow>>,
+    pub clients: Option<DetailTable<ClientRow>>,
     /// Slow log entries, newest first.
-    pub slow_log: Option<Part<SlowRow>>,
+    pub slow_log: Option<DetailTable<SlowRow>>,
     /// Slots, sorted by CPU time (or else key count) in descending order.
-    pub hot_slots: Option<Part<SlotRow>>,
+    pub hot_slots: Option<DetailTable<SlotRow>>,
     /// Keys, sorted by CPU time in descending order.
-    pub hot_keys: Option<Part<KeyRow>>,
+    pub hot_keys: Option<DetailTable<KeyRow>>,
 }
 
 impl Overview {

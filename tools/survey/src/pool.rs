@@ -19,12 +19,12 @@ const THREADS_MAX: usize = 128;
 /// A query that takes longer is stalled.
 pub(crate) const STALLED_MS: u64 = 50;
 
-pub(crate) type Finished = (Box<Probe>, Result<Sample, ClientError>);
+pub(crate) type FinishedQuery = (Box<Probe>, Result<Sample, ClientError>);
 
 struct Job {
     probe: Box<Probe>,
     query: Query,
-    sender: Arc<Sender<Finished>>,
+    sender: Arc<Sender<FinishedQuery>>,
 }
 
 struct Shared {
@@ -38,8 +38,8 @@ static HAS_JOBS: Condvar = Condvar::new();
 
 /// One survey's handle to the shared thread pool.
 pub(crate) struct Pool {
-    sender: Arc<Sender<Finished>>,
-    receiver: Receiver<Finished>,
+    sender: Arc<Sender<FinishedQuery>>,
+    receiver: Receiver<FinishedQuery>,
 }
 
 impl Pool {
@@ -75,7 +75,7 @@ impl Pool {
     }
 
     /// Returns the next query that has ended.
-    pub(crate) fn finished(&self, wait: Duration) -> Option<Finished> {
+    pub(crate) fn finished(&self, wait: Duration) -> Option<FinishedQuery> {
         self.receiver.recv_timeout(wait).ok()
     }
 }

@@ -2,15 +2,15 @@
 
 use super::cluster_view::ClusterView;
 use super::details::Request;
-use super::inspect::{Inspector, Parts, UNREQUESTED_MS};
-use super::link::{DENIED_PAUSE_MS, Link, Optional, Refusal, field};
-use super::needs::Needs;
+use super::inspect::{Inspector, NodeDetails, UNREQUESTED_MS};
+use super::link::{DENIED_PAUSE_MS, Link, OptionalReply, Refusal, field};
+use super::needs::CommandCheck;
 use super::overview::{Figures, Kind};
-use super::rates::{CommandCounts, CommandUse, Counters, Histogram, History, Recent};
-use super::sentinel::{Abilities, SentinelAnswer};
+use super::rates::{CommandCounts, CommandUse, Counters, Histogram, History, RecentActivity};
+use super::sentinel::{SentinelCapabilities, SentinelAnswer};
 use crate::clock::Stopwatch;
 use crate::migration::Entry;
-use crate::setup::Setup;
+use crate::setup::NodeSetup;
 use crate::table::{bytes, plural};
 use client::{Address, Auth, ClientError, Info, Value};
 use std::collections::BTreeMap;
@@ -59,7 +59,7 @@ pub struct Sample {
     /// The node's INFO. If INFO is denied, this has only the mode and role.
     pub info: Info,
     pub figures: Figures,
-    pub recent: Recent,
+    pub recent: RecentActivity,
     /// `INFO dashboard`, which only Balas has.
     pub dashboard: Info,
     /// CLUSTER INFO.
@@ -70,15 +70,15 @@ pub struct Sample {
     pub sentinel: Option<SentinelAnswer>,
     /// The settings that rules need, if the user may read them. A live survey reads none.
     pub config: BTreeMap<&'static str, String>,
-    pub setup: Arc<Setup>,
+    pub setup: Arc<NodeSetup>,
     /// Whether a server accepts the commands of a failover. Only [`Scope::Sentinels`] asks for it.
-    pub needs: Needs,
+    pub needs: CommandCheck,
     /// Why a node has sent only CLUSTER NODES for [`Scope::Cluster`].
     pub error: Option<ClientError>,
     /// Remarks about the node, such as why metrics or nodes are missing.
     pub notes: Vec<String>,
     pub commands: Option<Result<BTreeMap<String, CommandUse>, Refusal>>,
-    pub parts: Parts,
+    pub parts: NodeDetails,
 }
 
 pub struct Probe {
@@ -89,20 +89,20 @@ pub struct Probe {
     /// The cached `INFO dashboard` reply, and when to refresh it.
     dashboard: (Info, u64),
     inspector: Inspector,
-    view: Option<KeptView>,
-    setup: Option<KeptSetup>,
+    view: Option<CachedView>,
+    setup: Option<CachedSetup>,
     /// Why a Sentinel refused to list its masters, and when to retry.
     sentinel_refusal: Option<(String, u64)>,
 }
 
-struct KeptView {
+struct CachedView {
     view: Arc<ClusterView>,
     /// The fields of INFO and CLUSTER INFO that change with the view.
     fingerprint: String,
 }
 
-struct KeptSetup {
-    setup: Arc<Setup>,
+struct CachedSetup {
+    setup: Arc<NodeSetup>,
     /// Why it is incomplete.
     note: Option<String>,
     /// The number of the period in which it was read.
@@ -166,7 +166,7 @@ impl Probe {
         self.setup.take_if(|kept| kept.period != period);
         let kept = self.setup.get_or_insert_with(|| {
             let mut note = None;
-            let read = Setup::read(&sample.info, &mut |words| {
+            let read = NodeSetup::read(&sample.info, &mut |words| {
                 let reply = match words[0] {
                     "INFO" => link.optional(words),
                     _ if compares => link.privileged(words),
@@ -182,7 +182,7 @@ impl Probe {
                 note = Some(error.to_string());
                 link.close();
             }
-            KeptSetup { setup: Arc::new(read.unwrap_or_default()), note, period }
+            CachedSetup { setup: Arc::new(read.unwrap_or_default()), note, period }
         });
         sample.setup = Arc::clone(&kept.setup);
         sample.notes.extend(kept.note.iter().map(|note| format!("not all differences are visible: {note}")));
@@ -233,14 +233,14 @@ impl Probe {
         if sample.kind == Kind::Sentinel {
             let answer = sample.sentinel.insert(SentinelAnswer::ask(&mut self.link, &sample.info)?);
             if scope == Scope::Sentinels {
-                answer.abilities = Abilities::ask(&mut self.link, &sample.info)?;
+                answer.abilities = SentinelCapabilities::ask(&mut self.link, &sample.info)?;
             }
             return Ok(sample);
         }
         self.measure(&mut sample);
         self.read_settings(&mut sample, &FAILOVER_SETTINGS)?;
         if scope == Scope::Sentinels {
-            sample.needs = Needs::of_server(&mut self.link, &sample.info)?;
+            sample.needs = CommandCheck::of_server(&mut self.link, &sample.info)?;
         }
         Ok(sample)
     }
@@ -355,7 +355,7 @@ impl Probe {
         Ok(())
     }
 
-    fn cluster_view(&mut self, sample: &Sample, pause_ms: u64) -> Optional<Option<Arc<ClusterView>>> {
+    fn cluster_view(&mut self, sample: &Sample, pause_ms: u64) -> OptionalReply<Option<Arc<ClusterView>>> {
         let fingerprint = fingerprint(sample);
         if let Some(kept) = &self.view
             && kept.fingerprint == fingerprint
@@ -367,7 +367,7 @@ impl Probe {
             Ok(nodes) => self.complete_view(&nodes, sample, Scope::Live)?,
             Err(refusal) => return Ok(Err(refusal)),
         };
-        self.view = view.clone().map(|view| KeptView { view, fingerprint });
+        self.view = view.clone().map(|view| CachedView { view, fingerprint });
         Ok(Ok(view))
     }
 

@@ -122,7 +122,7 @@ pub struct CommandRates {
 
 /// A node's client activity over the last few seconds.
 #[derive(Clone, Default, Debug)]
-pub struct Recent {
+pub struct RecentActivity {
     pub seconds: f64,
     pub commands: u64,
     /// Error counts by code, excluding redirects and replies to the survey.
@@ -190,14 +190,14 @@ impl History {
         Some(Interval { first, last })
     }
 
-    pub(crate) fn recent(&self) -> Recent {
-        let Some(shortest) = self.interval() else { return Recent::default() };
+    pub(crate) fn recent(&self) -> RecentActivity {
+        let Some(shortest) = self.interval() else { return RecentActivity::default() };
         // After a pause of the polls, the oldest counters are not recent.
         let is_recent = |first: &&Counters| first.at_ms + 2 * WINDOW_MS >= shortest.last.at_ms;
         let first = self.0.iter().find(is_recent).filter(|first| first.at_ms < shortest.first.at_ms);
         let window = Interval { first: first.unwrap_or(shortest.first), ..shortest };
         let increase = |name| window.increase(name).map_or(0, |increase| increase as u64);
-        Recent {
+        RecentActivity {
             seconds: window.seconds(),
             commands: increase("total_commands_processed"),
             errors: window.errors(),

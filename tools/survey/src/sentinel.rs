@@ -1,7 +1,7 @@
 //! The replies of a Sentinel.
 
 use super::link::Link;
-use super::needs::Needs;
+use super::needs::CommandCheck;
 use client::{Address, ClientError, Info, Value};
 
 /// What one Sentinel knows about one master.
@@ -69,12 +69,12 @@ pub struct SentinelAnswer {
     pub is_in_tilt: bool,
     /// One view for each master.
     pub views: Vec<View>,
-    pub abilities: Abilities,
+    pub abilities: SentinelCapabilities,
 }
 
 /// What a Sentinel can do in a failover. Only [`Scope::Sentinels`](crate::Scope) asks for it.
 #[derive(Clone, Default)]
-pub struct Abilities {
+pub struct SentinelCapabilities {
     /// Whether the Sentinel supports SENTINEL FAILOVER … COORDINATED.
     pub can_coordinate: bool,
     /// Whether it aborts a stalled coordinated failover after 10 seconds, rather than after `failover-timeout`.
@@ -82,11 +82,11 @@ pub struct Abilities {
     /// The commands that the Sentinel has renamed, or `None` if it does not report them.
     pub renamed_commands: Option<Vec<String>>,
     /// Whether it accepts the commands of the other Sentinels.
-    pub needs: Needs,
+    pub needs: CommandCheck,
 }
 
-impl Abilities {
-    pub(super) fn ask(link: &mut Link, info: &Info) -> Result<Abilities, ClientError> {
+impl SentinelCapabilities {
+    pub(super) fn ask(link: &mut Link, info: &Info) -> Result<SentinelCapabilities, ClientError> {
         const RENAMED: &str = "sentinel_renamed_commands";
         let valkey_major =
             info.text("valkey_version").split('.').next().and_then(|major| major.parse::<u32>().ok());
@@ -96,11 +96,11 @@ impl Abilities {
             .prefixed(RENAMED)
             .next()
             .map(|(_, names)| names.split_whitespace().map(str::to_owned).collect());
-        Ok(Abilities {
+        Ok(SentinelCapabilities {
             can_coordinate: info.is_balas() || valkey_major >= Some(9),
             aborts_soon: info.is_balas(),
             renamed_commands: renamed,
-            needs: Needs::of_sentinel(link)?,
+            needs: CommandCheck::of_sentinel(link)?,
         })
     }
 }
@@ -113,7 +113,7 @@ impl SentinelAnswer {
             views: masters.into_iter().map(|master| view(link, master)).collect::<Result<_, _>>()?,
             id: link.call(&["SENTINEL", "MYID"])?.text(),
             is_in_tilt: info.text("sentinel_tilt") == "1",
-            abilities: Abilities::default(),
+            abilities: SentinelCapabilities::default(),
         })
     }
 

@@ -1,6 +1,6 @@
 //! What a survey knows about one address.
 
-use super::link::Waiting;
+use super::link::WaitTimer;
 use super::overview::State;
 use super::probe::{Probe, Sample};
 use crate::error::Error;
@@ -32,7 +32,7 @@ pub enum Failure {
 pub struct Target {
     /// `None` while the node is being asked.
     pub probe: Option<Box<Probe>>,
-    waiting: Waiting,
+    waiting: WaitTimer,
     last: Option<Arc<Sample>>,
     failure: Option<Failure>,
     /// The next query starts the tracking of keys.

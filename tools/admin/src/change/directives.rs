@@ -13,7 +13,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use survey::setup::rules::Credentials;
-use survey::setup::{Topic, command};
+use survey::setup::{SetupCategory, command};
 use survey::table::bytes;
 use survey::{Error, Role};
 
@@ -83,7 +83,7 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, 
             "'{name}' is not a runtime directive. Nothing has changed.{advice}"
         )));
     }
-    let mut stage = Stage::new(format!("Set {name}"), &[Topic::Directive], Some(name), steps);
+    let mut stage = Stage::new(format!("Set {name}"), &[SetupCategory::Directive], Some(name), steps);
     stage.losses = losses;
     Ok(stage)
 }

@@ -5,13 +5,13 @@ use super::stages::{Stage, Step};
 use common::approval::{AffectedData, Effect, Loss};
 use std::cell::Cell;
 use std::rc::Rc;
-use survey::setup::{Setup, Topic, command, digest, rules};
+use survey::setup::{NodeSetup, SetupCategory, command, digest, rules};
 use survey::{Error, Role};
 
 pub(super) fn load(nodes: &Nodes, code: &[u8]) -> Result<Stage, Error> {
     let name = name_of(code)
         .ok_or_else(|| Error::Usage("a library must start with the line '#!lua name=NAME'".into()))?;
-    let mut stage = Stage::new(format!("Load {}", Topic::Library.naming(&[name])), &[], None, []);
+    let mut stage = Stage::new(format!("Load {}", SetupCategory::Library.naming(&[name])), &[], None, []);
     let (masters, replicas): (Vec<_>, Vec<_>) =
         nodes.chosen().partition(|(_, node)| node.role == Role::Master);
     // There is no point in waiting for replicas until every master has the library.
@@ -19,7 +19,7 @@ pub(super) fn load(nodes: &Nodes, code: &[u8]) -> Result<Stage, Error> {
     let digest = digest(code);
     for (at, node) in masters.into_iter().chain(replicas) {
         let is_master = node.role == Role::Master;
-        let old = node.setup.get(Topic::Library, name);
+        let old = node.setup.get(SetupCategory::Library, name);
         let text = match old {
             None => "the library is new",
             Some(old) if old == digest => "no difference",
@@ -39,7 +39,7 @@ pub(super) fn load(nodes: &Nodes, code: &[u8]) -> Result<Stage, Error> {
         let digest = digest.clone();
         let masters_left = masters_left.clone();
         stage.steps.push(Step::new(at, text.to_owned(), load).until(move |node| {
-            let has_library = Setup::of(&mut node.client)?.get(Topic::Library, &name) == Some(&digest);
+            let has_library = NodeSetup::of(&mut node.client)?.get(SetupCategory::Library, &name) == Some(&digest);
             if !has_library && masters_left.get() > 0 {
                 return Err(Error::Unhealthy("the library is not listed".into()));
             }

@@ -22,7 +22,7 @@ use config::text_file;
 use nodes::Nodes;
 use stages::{Stage, Step};
 use std::path::Path;
-use survey::setup::Topic;
+use survey::setup::SetupCategory;
 use survey::{Error, prompt};
 
 /// Prefixes of the error replies that `balas cli acl genpass > FILE` may write instead of a password.
@@ -83,7 +83,7 @@ fn save(nodes: &Nodes) -> Stage {
         let unsaved = node.setup.unsaved(None).map(|names| format!("save, including changes to {names}"));
         Step::new(at, unsaved.unwrap_or_else(|| "save".to_owned()), Vec::new())
     });
-    Stage::new("Save the users and directives".to_owned(), &[Topic::User, Topic::Directive], None, steps)
+    Stage::new("Save the users and directives".to_owned(), &[SetupCategory::User, SetupCategory::Directive], None, steps)
 }
 
 /// Returns the only line of a file, or for `-`, a line of the standard input.

@@ -5,7 +5,7 @@ use client::{Address, Auth, Client, ServerRole, attribute};
 use common::parallel::in_parallel;
 use std::collections::{BTreeMap, BTreeSet};
 use survey::setup::rules::DEFAULT_USER;
-use survey::setup::{Setup, Topic};
+use survey::setup::{NodeSetup, SetupCategory};
 use survey::{Error, Kind, Logins, Overview, Role, Survey};
 
 pub(super) struct Node {
@@ -16,7 +16,7 @@ pub(super) struct Node {
     run_id: String,
     pub is_in_cluster: bool,
     /// The node's configuration before the change.
-    pub setup: Setup,
+    pub setup: NodeSetup,
 }
 
 impl Node {
@@ -37,7 +37,7 @@ impl Node {
             _ => open(logins.servers.clone())?,
         };
         let info = client.info()?;
-        let setup = Setup::of(&mut client)?;
+        let setup = NodeSetup::of(&mut client)?;
         let role = match info.role() {
             Some(ServerRole::Master) => Role::Master,
             Some(ServerRole::Replica) => Role::Replica,
@@ -53,7 +53,7 @@ impl Node {
     }
 
     pub(super) fn user(&self, name: &str) -> Option<&[u8]> {
-        self.setup.get(Topic::User, name.as_bytes())
+        self.setup.get(SetupCategory::User, name.as_bytes())
     }
 
     /// Whether this node authenticates to its peers as user `name`.
@@ -154,7 +154,7 @@ impl Nodes {
     pub(super) fn require_users(&self) -> Result<(), Error> {
         let tells = |node: &Node, topic| node.setup.topics.contains_key(&topic);
         let is_silent =
-            |node: &Node| !tells(node, Topic::User) || !node.is_sentinel() && !tells(node, Topic::Directive);
+            |node: &Node| !tells(node, SetupCategory::User) || !node.is_sentinel() && !tells(node, SetupCategory::Directive);
         match self.chosen().find(|(_, node)| is_silent(node)) {
             Some((_, node)) => Err(Error::refused(&node.address, "rejects ACL LIST or CONFIG GET")),
             None => Ok(()),

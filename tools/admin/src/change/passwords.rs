@@ -12,7 +12,7 @@ use client::{Auth, Client, Info};
 use survey::clock::wait_for;
 use survey::sentinel::{address_of, has_flag};
 use survey::setup::rules::{self, DEFAULT_USER};
-use survey::setup::{Command, Topic, command};
+use survey::setup::{Command, SetupCategory, command};
 use survey::{Error, Interrupt};
 
 /// Sets the password in `auth` if it authenticates as user `name`. Nodes that require no password ignore it.
@@ -38,7 +38,7 @@ pub(super) fn add(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec<
         let name = name.as_bytes().to_vec();
         let rule = rule.clone();
         stage.steps.push(step.until_setup(move |setup| {
-            setup.get(Topic::User, &name).is_some_and(|new| rules::has(new, &rule))
+            setup.get(SetupCategory::User, &name).is_some_and(|new| rules::has(new, &rule))
         }));
     }
     Ok([stage].into_iter().chain(switch_links(nodes, name, password, &holders)?).collect())
@@ -70,12 +70,12 @@ pub(super) fn keep(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec
         // Without this, the old password would stay in the file, where tools and people look for it.
         if name.as_bytes() == DEFAULT_USER && !node.is_sentinel() {
             commands.push(command(&[&"CONFIG", &"SET", &"requirepass", &password]));
-            stage.saves = &[Topic::User, Topic::Directive];
+            stage.saves = &[SetupCategory::User, SetupCategory::Directive];
         }
         let name = name.as_bytes().to_vec();
         let rule = rule.clone();
         stage.steps.push(Step::new(at, text, commands).until_setup(move |setup| {
-            setup.get(Topic::User, &name).is_some_and(|new| rules::passwords(new) == [&rule])
+            setup.get(SetupCategory::User, &name).is_some_and(|new| rules::passwords(new) == [&rule])
         }));
     }
     let links = switch_links(nodes, name, password, &holders)?;
@@ -94,7 +94,7 @@ pub(super) fn keep(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec
 
 fn stage_of(action: &str, nodes: &Nodes, name: &str, holders: &[usize]) -> Stage {
     let mut stage =
-        Stage::new(format!("{action} {}", Topic::User.naming(&[name])), &[Topic::User], Some(name), []);
+        Stage::new(format!("{action} {}", SetupCategory::User.naming(&[name])), &[SetupCategory::User], Some(name), []);
     stage.needs_sentinels = holders.iter().any(|&at| nodes.all[at].is_sentinel());
     stage
 }
@@ -127,7 +127,7 @@ fn switch_links(
 ) -> Result<Option<Stage>, Error> {
     require_known_sentinels(nodes, name)?;
     let title = "Switch connections between nodes to the new password".to_owned();
-    let mut stage = Stage::new(title, &[Topic::Directive], Some("masterauth"), []);
+    let mut stage = Stage::new(title, &[SetupCategory::Directive], Some("masterauth"), []);
     for at in 0..nodes.all.len() {
         let node = &nodes.all[at];
         // A master without `masterauth` needs it when it becomes a replica.

@@ -5,10 +5,10 @@ use super::stages::{Stage, Step};
 use super::users::{self, DependentClient};
 use std::collections::{BTreeMap, BTreeSet};
 use survey::Error;
-use survey::setup::{Topic, command, rules};
+use survey::setup::{SetupCategory, command, rules};
 
 /// Roles are saved together with the users.
-const SAVED: &[Topic] = &[Topic::Role, Topic::User];
+const SAVED: &[SetupCategory] = &[SetupCategory::Role, SetupCategory::User];
 
 pub(super) fn set(nodes: &mut Nodes, name: &str, wanted: &str) -> Result<Stage, Error> {
     nodes.require_users()?;
@@ -25,16 +25,16 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, wanted: &str) -> Result<Stage, 
             let clients = users::clients(node, &user)?;
             trial.require_rights(node, &user, &Vec::from_iter(clients.iter().chain(&links[&user])))?;
         }
-        let text = match node.setup.get(Topic::Role, name.as_bytes()) {
+        let text = match node.setup.get(SetupCategory::Role, name.as_bytes()) {
             None => format!("+ {}", client::printable(&new)),
             Some(old) if old == new => "no difference".to_owned(),
             Some(old) => format!("- {}\n    + {}", client::printable(old), client::printable(&new)),
         };
         let name = name.as_bytes().to_vec();
         let step = Step::new(at, text, vec![rules::replace_role(&name, wanted.as_bytes())]);
-        steps.push(step.until_setup(move |setup| setup.get(Topic::Role, &name) == Some(&new)));
+        steps.push(step.until_setup(move |setup| setup.get(SetupCategory::Role, &name) == Some(&new)));
     }
-    Ok(Stage::new(format!("Set {}", Topic::Role.naming(&[name])), SAVED, Some(name), steps))
+    Ok(Stage::new(format!("Set {}", SetupCategory::Role.naming(&[name])), SAVED, Some(name), steps))
 }
 
 pub(super) fn delete(nodes: &Nodes, name: &str) -> Result<Stage, Error> {
@@ -44,10 +44,10 @@ pub(super) fn delete(nodes: &Nodes, name: &str) -> Result<Stage, Error> {
         let members = members(node, name);
         if !members.is_empty() {
             let reason =
-                format!("assigns this role to {}. Nothing has changed", Topic::User.naming(&members));
+                format!("assigns this role to {}. Nothing has changed", SetupCategory::User.naming(&members));
             return Err(Error::refused(&node.address, reason));
         }
-        let step = match node.setup.get(Topic::Role, name.as_bytes()) {
+        let step = match node.setup.get(SetupCategory::Role, name.as_bytes()) {
             Some(old) => {
                 let text = format!("- {}", client::printable(old));
                 Step::new(at, text, vec![command(&[&"ACL", &"DELROLE", &name])])
@@ -56,14 +56,14 @@ pub(super) fn delete(nodes: &Nodes, name: &str) -> Result<Stage, Error> {
             None => Step::new(at, "no such role".to_owned(), Vec::new()),
         };
         let name = name.as_bytes().to_vec();
-        steps.push(step.until_setup(move |setup| setup.get(Topic::Role, &name).is_none()));
+        steps.push(step.until_setup(move |setup| setup.get(SetupCategory::Role, &name).is_none()));
     }
-    Ok(Stage::new(format!("Delete {}", Topic::Role.naming(&[name])), SAVED, Some(name), steps))
+    Ok(Stage::new(format!("Delete {}", SetupCategory::Role.naming(&[name])), SAVED, Some(name), steps))
 }
 
 /// Returns the users that have a role.
 fn members(node: &Node, role: &str) -> Vec<String> {
-    let users = node.setup.topics.get(&Topic::User).into_iter().flatten();
+    let users = node.setup.topics.get(&SetupCategory::User).into_iter().flatten();
     users
         .filter(|(_, rules)| rules::roles(rules).any(|name| name == role.as_bytes()))
         .map(|(name, _)| String::from_utf8_lossy(name).into_owned())

@@ -8,7 +8,7 @@ use common::print_line;
 use std::collections::BTreeSet;
 use survey::clock::wait_for;
 use survey::setup::differences::grouped;
-use survey::setup::{Command, Setup, Topic, command, include_warning, without_arguments};
+use survey::setup::{Command, NodeSetup, SetupCategory, command, include_warning, without_arguments};
 use survey::table::plural;
 use survey::{Error, Interrupt, Logins, prompt};
 
@@ -38,14 +38,14 @@ impl Step {
         Step { is_done: Box::new(is_done), ..self }
     }
 
-    pub(super) fn until_setup(self, is_done: impl Fn(&Setup) -> bool + 'static) -> Step {
-        self.until(move |node| Ok(is_done(&Setup::of(&mut node.client)?)))
+    pub(super) fn until_setup(self, is_done: impl Fn(&NodeSetup) -> bool + 'static) -> Step {
+        self.until(move |node| Ok(is_done(&NodeSetup::of(&mut node.client)?)))
     }
 }
 
 pub(super) struct Stage {
     title: String,
-    pub saves: &'static [Topic],
+    pub saves: &'static [SetupCategory],
     /// The user or directive that must be saved afterward, or `None` for all of them.
     name: Option<String>,
     pub steps: Vec<Step>,
@@ -57,7 +57,7 @@ pub(super) struct Stage {
 impl Stage {
     pub(super) fn new(
         title: String,
-        saves: &'static [Topic],
+        saves: &'static [SetupCategory],
         name: Option<&str>,
         steps: impl IntoIterator<Item = Step>,
     ) -> Stage {
@@ -224,7 +224,7 @@ fn save(node: &mut Node, stage: &Stage) -> Result<(), Error> {
     }
     if node.is_sentinel() {
         // Trying ACL SAVE is the only way to find out whether a Sentinel has an ACL file.
-        if stage.saves.contains(&Topic::User)
+        if stage.saves.contains(&SetupCategory::User)
             && let Err(error) = node.client.request(&["ACL", "SAVE"])
             && !error.to_string().contains("not configured to use an ACL file")
         {
@@ -233,7 +233,7 @@ fn save(node: &mut Node, stage: &Stage) -> Result<(), Error> {
         commands = vec![command(&[&"SENTINEL", &"FLUSHCONFIG"])];
     }
     commands.iter().try_for_each(|command| node.client.request(command).map(drop))?;
-    match Setup::of(&mut node.client)?.unsaved(stage.name.as_deref()) {
+    match NodeSetup::of(&mut node.client)?.unsaved(stage.name.as_deref()) {
         Some(names) => Err(Error::refused(&node.address, format!("gets {names} from its command line"))),
         None => Ok(()),
     }

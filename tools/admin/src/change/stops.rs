@@ -3,7 +3,7 @@
 use super::nodes::Node;
 use client::{Info, attribute};
 use common::progress::counted;
-use survey::setup::Topic;
+use survey::setup::SetupCategory;
 use survey::{Error, InSync, InSyncStatus, Role};
 
 /// A view of a node's configuration with one directive overridden.
@@ -17,7 +17,7 @@ impl ProposedConfig<'_> {
     fn text(&self, name: &str) -> String {
         let own = || {
             String::from_utf8_lossy(
-                self.node.setup.get(Topic::Directive, name.as_bytes()).unwrap_or_default(),
+                self.node.setup.get(SetupCategory::Directive, name.as_bytes()).unwrap_or_default(),
             )
         };
         if name == self.name { self.value.to_ascii_lowercase() } else { own().into_owned() }

@@ -7,7 +7,7 @@ use client::{ClientError, Value};
 use protocol::reply::write_command;
 use survey::Error;
 use survey::setup::rules::{self, Credentials, DEFAULT_USER};
-use survey::setup::{Command, Topic, command, differences, without_arguments};
+use survey::setup::{Command, SetupCategory, command, differences, without_arguments};
 
 /// A client that relies on a user: this tool, a Sentinel or another node. After the change, it must still be able to
 /// authenticate and run its commands.
@@ -58,9 +58,9 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, given: &str, password: &[u8]) -
         };
         let name = name.as_bytes().to_vec();
         let step = Step::new(at, text, vec![rules::replace_user(&name, &wanted)]);
-        steps.push(step.until_setup(move |setup| setup.get(Topic::User, &name) == Some(&new)));
+        steps.push(step.until_setup(move |setup| setup.get(SetupCategory::User, &name) == Some(&new)));
     }
-    Ok(Stage::new(format!("Set {}", Topic::User.naming(&[name])), &[Topic::User], Some(name), steps))
+    Ok(Stage::new(format!("Set {}", SetupCategory::User.naming(&[name])), &[SetupCategory::User], Some(name), steps))
 }
 
 pub(super) fn delete(nodes: &mut Nodes, name: &str) -> Result<Stage, Error> {
@@ -75,9 +75,9 @@ pub(super) fn delete(nodes: &mut Nodes, name: &str) -> Result<Stage, Error> {
             node.user(name).map_or("no such user".to_owned(), |old| format!("- {}", rules::shown(old)));
         let step = Step::new(at, text, vec![command(&[&"ACL", &"DELUSER", &name])]);
         let name = name.to_owned();
-        steps.push(step.until_setup(move |setup| setup.get(Topic::User, name.as_bytes()).is_none()));
+        steps.push(step.until_setup(move |setup| setup.get(SetupCategory::User, name.as_bytes()).is_none()));
     }
-    Ok(Stage::new(format!("Delete {}", Topic::User.naming(&[name])), &[Topic::User], Some(name), steps))
+    Ok(Stage::new(format!("Delete {}", SetupCategory::User.naming(&[name])), &[SetupCategory::User], Some(name), steps))
 }
 
 /// Normalizes the rules and hashes their passwords. If they set no password, adds the passwords that the user has on
@@ -97,7 +97,7 @@ fn complete_rules(nodes: &Nodes, name: &str, given: &str, password: &[u8]) -> Re
     if !all.iter().any(|rule| rules::is_password(rule) || rule == b"resetpass") {
         let setups = Vec::from_iter(nodes.chosen().map(|(_, node)| (&node.address, &node.setup)));
         let usual =
-            differences::variants(&setups, Topic::User, name.as_bytes()).into_iter().find_map(|one| one.0);
+            differences::variants(&setups, SetupCategory::User, name.as_bytes()).into_iter().find_map(|one| one.0);
         all.extend(rules::passwords(usual.unwrap_or_default()).into_iter().map(Vec::from));
     }
     Ok(all.join(&b' '))

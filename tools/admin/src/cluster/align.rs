@@ -6,14 +6,14 @@ use common::approval::Approval;
 use common::print_line;
 use operations::cluster::{Cluster, Member};
 use survey::Error;
-use survey::setup::alignment::{self, Gap};
+use survey::setup::alignment::{self, MissingSetting};
 use survey::setup::rules::Credentials;
 use survey::setup::{
-    Command, Setup, Topic, bytes_of, command, differences, include_warning, rules, without_arguments,
+    Command, NodeSetup, SetupCategory, bytes_of, command, differences, include_warning, rules, without_arguments,
 };
 
-fn setups(cluster: &mut Cluster) -> Result<Vec<(Address, Setup)>, Error> {
-    let read = |member: &mut Member| Ok((member.node.address.clone(), Setup::of(&mut member.client)?));
+fn setups(cluster: &mut Cluster) -> Result<Vec<(Address, NodeSetup)>, Error> {
+    let read = |member: &mut Member| Ok((member.node.address.clone(), NodeSetup::of(&mut member.client)?));
     cluster.members.iter_mut().map(read).collect()
 }
 
@@ -27,7 +27,7 @@ pub(super) struct SettingsCopyPlan {
 }
 
 struct SettingChange {
-    topic: Topic,
+    topic: SetupCategory,
     name: Vec<u8>,
     /// The value before the change.
     old: Option<Vec<u8>>,
@@ -62,7 +62,7 @@ impl SettingsCopyPlan {
             plan.changes.push(SettingChange { topic: gap.topic, name, old, wanted, command: gap.command() });
         }
         note_directives(&mut cluster.members[new], &gaps)?;
-        let can_link = |setup: &Setup| {
+        let can_link = |setup: &NodeSetup| {
             setup.link.as_ref().map(|link| others.iter().all(|(_, other)| !other.refuses(link)))
         };
         if !keeps_own
@@ -74,7 +74,7 @@ impl SettingsCopyPlan {
             let command = command(&[&"CONFIG", &"SET", &"masteruser", &user, &"masterauth", &password]);
             plan.steps.push(give("masteruser and masterauth"));
             plan.changes.push(SettingChange {
-                topic: Topic::Directive,
+                topic: SetupCategory::Directive,
                 name: LINK.to_vec(),
                 old: None,
                 wanted: password.to_vec(),
@@ -90,9 +90,9 @@ impl SettingsCopyPlan {
         plan.steps.extend(warnings);
         let extra = alignment::extra_users(own, &others);
         if !extra.is_empty() {
-            plan.steps.push(format!("Warning: only {address} has {}.", Topic::User.naming(&extra)));
+            plan.steps.push(format!("Warning: only {address} has {}.", SetupCategory::User.naming(&extra)));
         }
-        if !own.topics.contains_key(&Topic::User) {
+        if !own.topics.contains_key(&SetupCategory::User) {
             plan.steps
                 .push(format!("Warning: no users are copied to {address} because it rejects ACL LIST."));
         }
@@ -117,7 +117,7 @@ impl SettingsCopyPlan {
         if let Some(error) = refusal(&replies) {
         print_line!("Warning: a restart would lose this. {error}");
         }
-        let setup = Setup::of(&mut member.client)?;
+        let setup = NodeSetup::of(&mut member.client)?;
         match self.changes.iter().find(|change| !change.is_in(&setup)) {
             Some(change) => Err(Error::refused(
                 &member.node.address,
@@ -131,22 +131,22 @@ impl SettingsCopyPlan {
 impl SettingChange {
     /// Whether `setup` reflects this change. The check is lenient, because server versions format rules and values
     /// differently. Settings that the node does not report count as applied.
-    fn is_in(&self, setup: &Setup) -> bool {
+    fn is_in(&self, setup: &NodeSetup) -> bool {
         let new = setup.get(self.topic, &self.name);
         match self.topic {
             _ if !setup.topics.contains_key(&self.topic) => true,
-            Topic::Directive if self.name == LINK => {
+            SetupCategory::Directive if self.name == LINK => {
                 setup.link.as_ref().is_none_or(|link| *link == Credentials::new(&link.name, &self.wanted))
             }
-            Topic::Directive => new != self.old.as_deref() || SPELLED_FREELY.contains(&&*self.name),
+            SetupCategory::Directive => new != self.old.as_deref() || SPELLED_FREELY.contains(&&*self.name),
             _ => new.is_some_and(|new| rules::passwords(new) == rules::passwords(&self.wanted)),
         }
     }
 }
 
 /// Fills [`Member::planned`].
-fn note_directives(member: &mut Member, gaps: &[Gap<'_>]) -> Result<(), Error> {
-    for gap in gaps.iter().filter(|gap| gap.topic == Topic::Directive) {
+fn note_directives(member: &mut Member, gaps: &[MissingSetting<'_>]) -> Result<(), Error> {
+    for gap in gaps.iter().filter(|gap| gap.topic == SetupCategory::Directive) {
         let mut value = String::from_utf8_lossy(gap.wanted).into_owned();
         if let (b"maxmemory", Some(Ok(percent))) = (gap.name, value.strip_suffix('%').map(str::parse::<u64>))
         {
@@ -159,14 +159,14 @@ fn note_directives(member: &mut Member, gaps: &[Gap<'_>]) -> Result<(), Error> {
 
 /// Whether the node should keep its own value: its memory limit suits its machine, and its AOF and password requirement
 /// must not be disabled.
-fn protects_node(gap: &Gap<'_>) -> bool {
+fn protects_node(gap: &MissingSetting<'_>) -> bool {
     match (gap.topic, gap.own) {
-        (Topic::Directive, Some(own)) => match gap.name {
+        (SetupCategory::Directive, Some(own)) => match gap.name {
             b"maxmemory" => own != b"0",
             b"appendonly" => own == b"yes",
             _ => false,
         },
-        (Topic::User, Some(own)) => {
+        (SetupCategory::User, Some(own)) => {
             rules::has(gap.wanted, b"on") && rules::has(gap.wanted, b"nopass") && !rules::has(own, b"nopass")
         }
         _ => false,
@@ -186,16 +186,16 @@ pub(super) fn require_saved(cluster: &mut Cluster, ids: &[String]) -> Result<(),
 }
 
 /// If a restarted member has lost settings that it had `before`, restores them and returns an error.
-pub(super) fn require_kept(member: &mut Member, before: &Setup) -> Result<(), Error> {
+pub(super) fn require_kept(member: &mut Member, before: &NodeSetup) -> Result<(), Error> {
     let address = member.node.address.clone();
-    let after = Setup::of(&mut member.client)?;
+    let after = NodeSetup::of(&mut member.client)?;
     let mut gaps = alignment::gaps(&after, &[(&address, before)]);
     // If the node had saved its directives, any difference is a deliberate edit of its config file.
-    gaps.retain(|gap| gap.topic != Topic::Directive || !before.tells_unsaved());
+    gaps.retain(|gap| gap.topic != SetupCategory::Directive || !before.tells_unsaved());
     let mut repairs = Vec::from_iter(gaps.iter().map(|gap| (gap.describe(), gap.command())));
     if !before.tells_unsaved() {
         repairs.extend(alignment::extra_users(&after, &[(&address, before)]).into_iter().map(|name| {
-            (format!("the deletion of {}", Topic::User.naming(&[name])), command(&[&"ACL", &"DELUSER", name]))
+            (format!("the deletion of {}", SetupCategory::User.naming(&[name])), command(&[&"ACL", &"DELUSER", name]))
         }));
     }
     if repairs.is_empty() {

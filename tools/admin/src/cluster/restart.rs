@@ -21,7 +21,7 @@ use operations::{handover, membership, replicas, steady};
 use std::collections::BTreeMap;
 use std::process::Command;
 use survey::clock::wait_for;
-use survey::setup::Setup;
+use survey::setup::NodeSetup;
 use survey::{Error, Interrupt};
 
 /// The length of the node ID prefixes in the instructions for resuming.
@@ -173,7 +173,7 @@ impl RollingRestart<'_> {
         let node = self.changer.cluster.as_known(member).clone();
         let before = infos(&mut self.changer.cluster);
         let old = before.get(id).ok_or_else(|| Error::refused(&node.address, "does not respond to INFO"))?;
-        let setup = Setup::of(&mut self.changer.cluster.members[member].client)?;
+        let setup = NodeSetup::of(&mut self.changer.cluster.members[member].client)?;
         run_command(&self.args.command, &node, self.timeout_ms, interrupt)?;
         self.changer.wait_at_most(self.timeout_ms, |cluster| {
             let info = cluster.find(id).and_then(|member| cluster.members[member].client.info().ok());

@@ -5,7 +5,7 @@ use client::Address;
 use common::print_line;
 use common::problems;
 use survey::rules::node;
-use survey::rules::refusals::Refusals;
+use survey::rules::refusals::RejectedCommands;
 use survey::rules::sentinel::Findings;
 use survey::table::plural;
 use survey::{Error, Logins, Scope, SentinelGroup, Severity, Survey};
@@ -20,7 +20,7 @@ pub(super) fn survey(seed: &Address, logins: &Logins) -> Result<SentinelGroup, E
 pub(super) fn run(seed: &Address, logins: &Logins, is_json: bool) -> Result<(), Error> {
     let (group, warnings) = Survey::of_sentinels_with_rates(seed, logins)?;
     let mut warnings = Vec::from_iter(warnings.iter().map(|warning| warning.with_all_nodes()));
-    let Refusals { of_handover, doubts, .. } = Refusals::of(&group);
+    let RejectedCommands { of_handover, doubts, .. } = RejectedCommands::of(&group);
     let can_coordinate = group.answers().any(|(_, answer)| answer.abilities.can_coordinate);
     let is_verified = doubts.is_empty();
     warnings.extend(of_handover.into_iter().filter(|_| can_coordinate).chain(doubts));

@@ -18,7 +18,7 @@ use common::print_line;
 use operations::replicas;
 use std::time::Duration;
 use survey::clock::{POLL_MS, Stopwatch, wait_for, wait_until_solved};
-use survey::rules::refusals::Refusals;
+use survey::rules::refusals::RejectedCommands;
 use survey::rules::sentinel::Findings;
 use survey::sentinel::{address_of, has_flag};
 use survey::{Error, Interrupt, Logins, SentinelGroup, aftermath};
@@ -54,7 +54,7 @@ impl FailoverMethod {
         let Some((sentinel, answer)) = able.min_by_key(|(_, answer)| !answer.abilities.aborts_soon) else {
             return FailoverMethod::Paused("no Sentinel runs Balas, or Valkey 9 or later".to_owned());
         };
-        let obstacle = Refusals::of(group).of_handover.into_iter().next();
+        let obstacle = RejectedCommands::of(group).of_handover.into_iter().next();
         obstacle.map_or_else(
             || FailoverMethod::Coordinated { sentinel: sentinel.clone(), aborts_soon: answer.abilities.aborts_soon },
             FailoverMethod::Paused,

@@ -7,7 +7,7 @@ use client::printable;
 use common::progress;
 use keyspace::compression::Estimator;
 use survey::Error;
-use survey::usage::{Compression, Key, Report, Tally};
+use survey::usage::{Compression, Key, Report, UsageAccumulator};
 
 /// The memory overhead of a key's expiration time.
 const EXPIRY_BYTES: u64 = 8;
@@ -16,7 +16,7 @@ pub(super) fn measure(args: &Memory) -> Result<Report, Error> {
     let sources = args.sources.iter().map(|path| Location::parse(path, args.storage, WAIT_S));
     let archive =
         backup::open(&sources.collect::<Result<Vec<_>, _>>()?, args.latest, args.series.as_deref())?;
-    let (mut tally, mut estimator) = (Tally::new(&args.separators), Estimator::default());
+    let (mut tally, mut estimator) = (UsageAccumulator::new(&args.separators), Estimator::default());
     let bar = progress::of_bytes("reading", archive.bytes());
     for file in &archive.files {
         let source = &printable(file.path.display().to_string());

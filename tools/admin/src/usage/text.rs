@@ -4,7 +4,7 @@ use common::print_line;
 use common::progress::counted;
 use survey::table::Align::{Left, Right};
 use survey::table::{Table, bytes};
-use survey::usage::{Amount, Compression, Part, Prefix, Report};
+use survey::usage::{MemoryUsage, Compression, NamedUsage, Prefix, Report};
 
 /// The maximum number of prefixes shown under one parent.
 const PREFIXES_MAX: usize = 15;
@@ -48,7 +48,7 @@ fn table(first: &'static str, last: &'static str, report: &Report) -> Table {
     Table::new(&columns)
 }
 
-fn cells(name: String, amount: &Amount, report: &Report) -> Vec<String> {
+fn cells(name: String, amount: &MemoryUsage, report: &Report) -> Vec<String> {
     let bar = "█".repeat((BAR_CHARS * ratio(amount.bytes, report.total.bytes)).round() as usize);
     let mut cells = vec![name, bytes(amount.bytes)];
     cells.extend((!report.is_exact).then(|| format!("±{}", percent(amount.margin_bytes, amount.bytes))));
@@ -74,7 +74,7 @@ fn add_prefixes(table: &mut Table, prefixes: &[Prefix], depth: usize, report: &R
     }
 }
 
-fn print_parts(title: &'static str, parts: &[Part], report: &Report) {
+fn print_parts(title: &'static str, parts: &[NamedUsage], report: &Report) {
     let mut table = table(title, "", report);
     parts.iter().for_each(|part| table.row(cells(part.name.clone(), &part.amount, report)));
     print_line!("{table}");

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 const FORGET_MS: u64 = 5 * 60_000;
 
 #[derive(Default)]
-struct Known {
+struct KnownNode {
     /// When the node last answered or was listed by another node.
     seen_ms: u64,
     /// The last node that listed this one as its replica.
@@ -25,7 +25,7 @@ struct Known {
 pub(super) struct Replication {
     /// Whether to show only the seed's replicas, without connecting to them.
     pub distrusts_replicas: bool,
-    nodes: BTreeMap<Address, Known>,
+    nodes: BTreeMap<Address, KnownNode>,
     /// Maps each alias of a node to the address that is queried, and the run ID that both reported.
     aliases: BTreeMap<Address, (Address, String)>,
 }
@@ -86,7 +86,7 @@ impl Replication {
         shards.into_values().collect()
     }
 
-    fn note(&mut self, address: Address, now_ms: u64) -> Option<&mut Known> {
+    fn note(&mut self, address: Address, now_ms: u64) -> Option<&mut KnownNode> {
         let address = self.resolve(address);
         if self.nodes.len() >= NODES_MAX && !self.nodes.contains_key(&address) {
             return None;

@@ -26,17 +26,17 @@ pub struct Findings {
 }
 
 /// A node whose INFO is known.
-struct Answer<'a> {
+struct NodeInfo<'a> {
     id: &'a str,
     address: Address,
     info: &'a Info,
     in_sync: InSync,
 }
 
-impl<'a> Answer<'a> {
+impl<'a> NodeInfo<'a> {
     /// Returns `None` if INFO was refused.
-    fn of(id: &'a str, address: Address, info: &'a Info) -> Option<Answer<'a>> {
-        info.number("used_memory").map(|_| Answer { id, address, info, in_sync: InSync::of(info) })
+    fn of(id: &'a str, address: Address, info: &'a Info) -> Option<NodeInfo<'a>> {
+        info.number("used_memory").map(|_| NodeInfo { id, address, info, in_sync: InSync::of(info) })
     }
 
     fn is_linked(&self) -> bool {
@@ -45,25 +45,25 @@ impl<'a> Answer<'a> {
 }
 
 /// The nodes of a shard that answer.
-struct Answers<'a> {
-    master: Option<Answer<'a>>,
-    replicas: Vec<Answer<'a>>,
+struct ShardInfo<'a> {
+    master: Option<NodeInfo<'a>>,
+    replicas: Vec<NodeInfo<'a>>,
 }
 
-impl<'a> Answers<'a> {
-    fn of(shard: &'a Shard<Member>, targets: &'a Targets) -> Answers<'a> {
+impl<'a> ShardInfo<'a> {
+    fn of(shard: &'a Shard<Member>, targets: &'a Targets) -> ShardInfo<'a> {
         let with_role = |role| {
             let members = shard.nodes.iter().filter(move |member| member.role == role);
-            members.filter_map(|m| Answer::of(&m.id, m.address.clone(), &m.sample(targets)?.info))
+            members.filter_map(|m| NodeInfo::of(&m.id, m.address.clone(), &m.sample(targets)?.info))
         };
-        Answers { master: with_role(Role::Master).next(), replicas: with_role(Role::Replica).collect() }
+        ShardInfo { master: with_role(Role::Master).next(), replicas: with_role(Role::Replica).collect() }
     }
 
-    fn all(&self) -> impl Iterator<Item = &Answer<'a>> {
+    fn all(&self) -> impl Iterator<Item = &NodeInfo<'a>> {
         self.master.iter().chain(&self.replicas)
     }
 
-    fn sync_master(&self) -> Option<&Answer<'a>> {
+    fn sync_master(&self) -> Option<&NodeInfo<'a>> {
         self.master.as_ref().filter(|master| master.in_sync.is_used())
     }
 }
@@ -72,8 +72,8 @@ impl Findings {
     pub fn of(layout: &Layout, targets: &Targets) -> Findings {
         let mut findings = Findings::default();
         let view = &layout.view.view;
-        let shards: Vec<Answers<'_>> =
-            layout.shards.iter().map(|shard| Answers::of(shard, targets)).collect();
+        let shards: Vec<ShardInfo<'_>> =
+            layout.shards.iter().map(|shard| ShardInfo::of(shard, targets)).collect();
         if view.nodes.is_empty() {
             findings.check_plain(&shards);
             return findings;
@@ -82,7 +82,7 @@ impl Findings {
         // The masters store the sets. If one of them cannot, no replica is sure to become a member.
         let mut masters = with_slots().filter_map(|(_, answers)| answers.master.as_ref());
         let stores_sets = masters.all(|master| InSync::is_supported(master.info));
-        let can_join = |replica: &Answer<'_>| {
+        let can_join = |replica: &NodeInfo<'_>| {
             stores_sets
                 && InSync::is_supported(replica.info)
                 && view.by_id(replica.id).is_some_and(|node| !node.is("nofailover"))
@@ -95,13 +95,13 @@ impl Findings {
             .warnings
             .extend(asynchronous_shards(with_slots().filter_map(|(_, answers)| answers.master.as_ref())));
         findings.warnings.extend(shards.iter().filter_map(different_modes));
-        findings.warnings.extend(own_warnings(shards.iter().flat_map(Answers::all)));
+        findings.warnings.extend(own_warnings(shards.iter().flat_map(ShardInfo::all)));
         findings
     }
 
     pub fn of_sentinels(group: &SentinelGroup) -> Findings {
-        let answer = |entry: &Info| Answer::of("", address_of(entry), group.info(&address_of(entry))?);
-        let shards = group.first.views.iter().map(|view| Answers {
+        let answer = |entry: &Info| NodeInfo::of("", address_of(entry), group.info(&address_of(entry))?);
+        let shards = group.first.views.iter().map(|view| ShardInfo {
             master: answer(&view.master),
             replicas: view.replicas.iter().filter_map(answer).collect(),
         });
@@ -130,7 +130,7 @@ impl Findings {
     }
 
     /// Checks masters outside a cluster. Their replicas do not know whether they are in the set.
-    fn check_plain(&mut self, shards: &[Answers<'_>]) {
+    fn check_plain(&mut self, shards: &[ShardInfo<'_>]) {
         for answers in shards {
             self.check_master(answers);
             self.warnings.extend(different_modes(answers));
@@ -147,10 +147,10 @@ impl Findings {
                 ));
             }
         }
-        self.notes.extend(own_warnings(shards.iter().flat_map(Answers::all)));
+        self.notes.extend(own_warnings(shards.iter().flat_map(ShardInfo::all)));
     }
 
-    fn check_master(&mut self, answers: &Answers<'_>) {
+    fn check_master(&mut self, answers: &ShardInfo<'_>) {
         let Some(master) = &answers.master else { return };
         let (list, predicate) = match master.in_sync.status {
             InSyncStatus::Waiting => {
@@ -169,9 +169,9 @@ impl Findings {
     }
 
     /// Finds the replicas of a cluster that are linked to their master, but not in its set.
-    fn check_members(&mut self, answers: &Answers<'_>, can_join: impl Fn(&Answer<'_>) -> bool) {
+    fn check_members(&mut self, answers: &ShardInfo<'_>, can_join: impl Fn(&NodeInfo<'_>) -> bool) {
         let Some(master) = answers.sync_master() else { return };
-        let is_member = |replica: &Answer<'_>| {
+        let is_member = |replica: &NodeInfo<'_>| {
             replica.in_sync.status == InSyncStatus::Member
                 && master.in_sync.set.iter().any(|id| id == replica.id)
         };
@@ -187,10 +187,10 @@ impl Findings {
 
 /// Returns advice for a shard of a cluster whose master is gone, if it cannot be replaced without a loss.
 pub(super) fn no_successor(shard: &Shard<Member>, targets: &Targets) -> Option<String> {
-    way_out(&Answers::of(shard, targets))
+    way_out(&ShardInfo::of(shard, targets))
 }
 
-fn way_out(answers: &Answers<'_>) -> Option<String> {
+fn way_out(answers: &ShardInfo<'_>) -> Option<String> {
     let has = |status| answers.replicas.iter().any(|replica| replica.in_sync.status == status);
     if answers.master.is_some() || has(InSyncStatus::Member) || !has(InSyncStatus::Outside) {
         return None;
@@ -204,7 +204,7 @@ fn way_out(answers: &Answers<'_>) -> Option<String> {
 }
 
 /// Names the asynchronous masters of a cluster that has synchronous ones.
-fn asynchronous_shards<'a>(masters: impl Iterator<Item = &'a Answer<'a>>) -> Option<String> {
+fn asynchronous_shards<'a>(masters: impl Iterator<Item = &'a NodeInfo<'a>>) -> Option<String> {
     let (sync, others): (Vec<_>, Vec<_>) = masters.partition(|master| master.in_sync.is_used());
     let others: Vec<String> = others.iter().map(|master| master.address.to_string()).collect();
     (!sync.is_empty() && !others.is_empty()).then(|| {
@@ -215,7 +215,7 @@ fn asynchronous_shards<'a>(masters: impl Iterator<Item = &'a Answer<'a>>) -> Opt
     })
 }
 
-fn different_modes(answers: &Answers<'_>) -> Option<String> {
+fn different_modes(answers: &ShardInfo<'_>) -> Option<String> {
     let [sync, others] = [ReplicationMode::Sync, ReplicationMode::Async].map(|mode| {
         let nodes = answers.all().filter(|node| node.in_sync.mode == mode);
         nodes.map(|node| node.address.to_string()).collect::<Vec<_>>()
@@ -230,9 +230,9 @@ fn different_modes(answers: &Answers<'_>) -> Option<String> {
 }
 
 /// Returns the nodes' own warnings verbatim, grouping identical ones.
-fn own_warnings<'a>(nodes: impl Iterator<Item = &'a Answer<'a>>) -> impl Iterator<Item = String> {
+fn own_warnings<'a>(nodes: impl Iterator<Item = &'a NodeInfo<'a>>) -> impl Iterator<Item = String> {
     // Skip nodes that are waiting after a restart: the restart rules explain that, and suggest the fix.
-    let wait = |node: &Answer<'_>| RestartWait::parse(node.info.text(RestartWait::FIELD));
+    let wait = |node: &NodeInfo<'_>| RestartWait::parse(node.info.text(RestartWait::FIELD));
     let nodes = nodes.filter(move |node| matches!(wait(node), None | Some(RestartWait::Masters)));
     let found = nodes.filter_map(|node| Some((node.in_sync.warning.as_ref()?, &node.address)));
     by_text(found.collect()).map(|(text, nodes)| format!("{nodes}: {text}"))
@@ -247,10 +247,10 @@ mod tests {
     }
 
     /// The replicas have the ports 2 and up.
-    fn answers<'a>(master: Option<&'a Info>, replicas: &'a [Info]) -> Answers<'a> {
-        let answer = |(port, info)| Answer::of("id", Address::local(port), info);
+    fn answers<'a>(master: Option<&'a Info>, replicas: &'a [Info]) -> ShardInfo<'a> {
+        let answer = |(port, info)| NodeInfo::of("id", Address::local(port), info);
         let replicas = (2..).zip(replicas).filter_map(answer).collect();
-        Answers { master: master.and_then(|info| answer((1, info))), replicas }
+        ShardInfo { master: master.and_then(|info| answer((1, info))), replicas }
     }
 
     #[test]

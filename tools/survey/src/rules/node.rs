@@ -49,9 +49,9 @@ struct Finding {
 }
 
 /// A finding with its rate per second, which is 0 if there is none.
-type Rated = (Finding, f64);
+type FindingWithRate = (Finding, f64);
 
-fn finding(severity: Severity, effect: &'static str, cause: &str) -> Rated {
+fn finding(severity: Severity, effect: &'static str, cause: &str) -> FindingWithRate {
     (Finding { severity, effect, cause: cause.to_owned(), unit: String::new() }, 0.0)
 }
 
@@ -87,7 +87,7 @@ pub fn of_sentinels(group: &SentinelGroup) -> Vec<Problem> {
 }
 
 impl Sample {
-    fn findings(&self, has_outage: bool) -> impl Iterator<Item = Rated> {
+    fn findings(&self, has_outage: bool) -> impl Iterator<Item = FindingWithRate> {
         let has_failed = |name| self.info.text(name) == "err";
         let replied = |code, effect, cause| self.has_replied(code).then(|| self.refusal(code, effect, cause));
         let findings = [
@@ -117,7 +117,7 @@ impl Sample {
     }
 
     /// Returns a critical finding, with the rate of the errors with this code.
-    fn refusal(&self, code: &str, effect: &'static str, cause: &str) -> Rated {
+    fn refusal(&self, code: &str, effect: &'static str, cause: &str) -> FindingWithRate {
         let rate = self.recent.errors.get(code).map_or(0.0, |count| *count as f64 / self.recent.seconds);
         (
             Finding {
@@ -134,7 +134,7 @@ impl Sample {
         self.info.is_master()
     }
 
-    fn memory(&self) -> Option<Rated> {
+    fn memory(&self) -> Option<FindingWithRate> {
         let number = |name| self.info.number(name).unwrap_or(0);
         let limits = [
             (number("maxmemory"), "maxmemory"),
@@ -166,7 +166,7 @@ impl Sample {
         (share >= NEARLY_FULL).then(|| finding(Severity::Warning, "writes will soon be rejected", &cause))
     }
 
-    fn restore(&self) -> Option<Rated> {
+    fn restore(&self) -> Option<FindingWithRate> {
         let cause = match self.info.restore().filter(|_| self.is_master())? {
             RestoreState::Running => "it is running, and backups are rejected",
             RestoreState::Unfinished => {
@@ -177,7 +177,7 @@ impl Sample {
         Some(finding(Severity::Warning, "a restore is unfinished", cause))
     }
 
-    fn disk(&self) -> Option<Rated> {
+    fn disk(&self) -> Option<FindingWithRate> {
         let has_failed = |name| self.info.text(name) == "err";
         let (effect, cause) = match (has_failed("rdb_last_bgsave_status"), self.has_replied("MISCONF")) {
             _ if has_failed("aof_last_write_status") => {
@@ -194,7 +194,7 @@ impl Sample {
         Some(self.refusal("MISCONF", effect, cause))
     }
 
-    fn too_few_replicas(&self) -> Option<Rated> {
+    fn too_few_replicas(&self) -> Option<FindingWithRate> {
         // INFO has the field only if the setting is at least 1.
         let needed = self.config.get("min-replicas-to-write").and_then(|text| text.parse().ok()).unwrap_or(1);
         let good = self.info.number("min_slaves_good_slaves");
@@ -216,7 +216,7 @@ impl Sample {
         })
     }
 
-    fn pause(&self) -> Option<Rated> {
+    fn pause(&self) -> Option<FindingWithRate> {
         (self.info.text("paused_actions") == "write").then(|| match self.info.text("paused_reason") {
             "client_pause" if self.is_master() => {
                 finding(Severity::Critical, "writes are paused", "a client has sent CLIENT PAUSE")
@@ -232,7 +232,7 @@ impl Sample {
         })
     }
 
-    fn clients(&self) -> Option<Rated> {
+    fn clients(&self) -> Option<FindingWithRate> {
         let (connected, limit) = (self.info.number("connected_clients")?, self.info.number("maxclients")?);
         let is_nearly_full = connected as f64 >= NEARLY_FULL * limit as f64;
         if self.recent.rejected_clients > 0 {
@@ -248,7 +248,7 @@ impl Sample {
         })
     }
 
-    fn evictions(&self) -> Option<Rated> {
+    fn evictions(&self) -> Option<FindingWithRate> {
         let rate = self.recent.evictions as f64 / self.recent.seconds;
         let is_storm = rate >= STORM_PER_S && rate * 60.0 >= STORM_SHARE_PER_MINUTE * self.info.keys() as f64;
         let cause = "there is not enough memory for the keys that clients write".to_owned();
@@ -257,7 +257,7 @@ impl Sample {
             .then(|| (Finding { severity: Severity::Warning, effect, cause, unit: "keys".to_owned() }, rate))
     }
 
-    fn frequent_errors(&self) -> impl Iterator<Item = Rated> {
+    fn frequent_errors(&self) -> impl Iterator<Item = FindingWithRate> {
         let least = ERRORS_MIN.max((ERRORS_SHARE * self.recent.commands as f64) as u64);
         let errors = self
             .recent
@@ -284,13 +284,13 @@ impl Sample {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rates::Recent;
+    use crate::rates::RecentActivity;
     use client::Info;
 
     /// Returns the problems of two masters with these fields, and these errors among 1,000 commands in 2 seconds.
     fn texts(fields: &str, errors: &[(&str, u64)], evictions: u64) -> Vec<String> {
         let errors = errors.iter().map(|(code, count)| (code.to_string(), *count)).collect();
-        let recent = Recent { seconds: 2.0, commands: 1000, errors, evictions, ..Recent::default() };
+        let recent = RecentActivity { seconds: 2.0, commands: 1000, errors, evictions, ..RecentActivity::default() };
         let info = Info::parse(&format!("role:master {fields}").replace(' ', "\n"));
         let (sample, addresses) =
             (Sample { info, recent, ..Sample::default() }, [1, 2].map(|port| Address::new("a", port)));

@@ -10,7 +10,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
 /// The address and the view of a node that answers.
-type Witness<'a> = (&'a Address, &'a ClusterView);
+type NodeView<'a> = (&'a Address, &'a ClusterView);
 
 pub(super) fn problems(layout: &Layout, targets: &Targets) -> Vec<Problem> {
     let views = layout
@@ -19,7 +19,7 @@ pub(super) fn problems(layout: &Layout, targets: &Targets) -> Vec<Problem> {
     find(&layout.view, &views.collect::<Vec<_>>())
 }
 
-fn find(shown: &ClusterView, witnesses: &[Witness<'_>]) -> Vec<Problem> {
+fn find(shown: &ClusterView, witnesses: &[NodeView<'_>]) -> Vec<Problem> {
     // For each master, the addresses reported for it and the nodes that report each.
     let mut given: HashMap<&str, BTreeMap<Address, Vec<&Address>>> = HashMap::new();
     for (witness, own) in witnesses {
@@ -69,7 +69,7 @@ fn find(shown: &ClusterView, witnesses: &[Witness<'_>]) -> Vec<Problem> {
 
 /// Reports hostnames that do not resolve here. This is only a warning, because clients on another network may resolve
 /// them.
-fn unresolved(witnesses: &[Witness<'_>]) -> Option<Problem> {
+fn unresolved(witnesses: &[NodeView<'_>]) -> Option<Problem> {
     let masters =
         witnesses.iter().filter(|(_, own)| own.view.myself().is_some_and(|myself| !myself.slots.is_empty()));
     let (nodes, names): (Vec<String>, Vec<&String>) = masters
@@ -102,7 +102,7 @@ mod tests {
 
     fn texts(views: [ClusterView; 3]) -> Vec<String> {
         let addresses = [1, 2, 3].map(Address::local);
-        let witnesses: Vec<Witness<'_>> = addresses.iter().zip(&views).collect();
+        let witnesses: Vec<NodeView<'_>> = addresses.iter().zip(&views).collect();
         find(&views[1], &witnesses).into_iter().map(|problem| problem.text).collect()
     }
 

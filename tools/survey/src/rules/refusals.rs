@@ -2,13 +2,13 @@
 
 use crate::layout::by_text;
 use crate::layout::sentinel::SentinelGroup;
-use crate::needs::{Need, Needs, Obstacle};
+use crate::needs::{RequiredCommand, CommandCheck, RejectionReason};
 use crate::sentinel::View;
 use client::Address;
 
 /// User-facing messages about failover commands that would be rejected.
 #[derive(Default)]
-pub struct Refusals {
+pub struct RejectedCommands {
     /// Rejections that break every failover.
     pub problems: Vec<String>,
     /// Rejections that break only SENTINEL FAILOVER … COORDINATED.
@@ -18,20 +18,20 @@ pub struct Refusals {
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Weight {
+enum Impact {
     Problem,
     Handover,
     Doubt,
 }
 
-impl Refusals {
-    pub fn of(group: &SentinelGroup) -> Refusals {
+impl RejectedCommands {
+    pub fn of(group: &SentinelGroup) -> RejectedCommands {
         let mut found = Vec::new();
-        let mut add = |address: Address, needs: &Needs| {
+        let mut add = |address: Address, needs: &CommandCheck| {
             let doubt = needs
                 .doubt
                 .iter()
-                .map(|doubt| (Weight::Doubt, format!("the failover commands are not verified: {doubt}")));
+                .map(|doubt| (Impact::Doubt, format!("the failover commands are not verified: {doubt}")));
             let unmet = needs.unmet.iter().map(|(need, obstacle)| judge(need, obstacle, group));
             found.extend(unmet.chain(doubt).map(|finding| (finding, address.clone())));
         };
@@ -41,15 +41,15 @@ impl Refusals {
             }
         }
         group.answers().for_each(|(address, answer)| add(address.clone(), &answer.abilities.needs));
-        let mut refusals = Refusals::default();
+        let mut refusals = RejectedCommands::default();
         // Several subcommands can have the same cause.
         found.sort();
         found.dedup();
         for ((weight, text), addresses) in by_text(found) {
             let list = match weight {
-                Weight::Problem => &mut refusals.problems,
-                Weight::Handover => &mut refusals.of_handover,
-                Weight::Doubt => &mut refusals.doubts,
+                Impact::Problem => &mut refusals.problems,
+                Impact::Handover => &mut refusals.of_handover,
+                Impact::Doubt => &mut refusals.doubts,
             };
             list.push(format!("{addresses}: {text}"));
         }
@@ -57,13 +57,13 @@ impl Refusals {
     }
 }
 
-fn judge(need: &Need, obstacle: &Obstacle, group: &SentinelGroup) -> (Weight, String) {
+fn judge(need: &RequiredCommand, obstacle: &RejectionReason, group: &SentinelGroup) -> (Impact, String) {
     let name = need.name;
     let command = need.command();
     let (weight, failover) = if need.is_for_handover {
-        (Weight::Handover, "a coordinated failover")
+        (Impact::Handover, "a coordinated failover")
     } else {
-        (Weight::Problem, "a failover")
+        (Impact::Problem, "a failover")
     };
     let lacks_name = group.answers().any(|(_, answer)| {
         answer
@@ -73,7 +73,7 @@ fn judge(need: &Need, obstacle: &Obstacle, group: &SentinelGroup) -> (Weight, St
             .is_some_and(|names| names.iter().all(|name| name != command))
     });
     match obstacle {
-        Obstacle::Denied(user) => {
+        RejectionReason::Denied(user) => {
             let rule = name.to_lowercase().replace(' ', "|");
             (
                 weight,
@@ -82,17 +82,17 @@ fn judge(need: &Need, obstacle: &Obstacle, group: &SentinelGroup) -> (Weight, St
                 ),
             )
         }
-        Obstacle::Removed => {
+        RejectionReason::Removed => {
             (weight, format!("rename-command has removed {command}, but {failover} needs {name}"))
         }
-        Obstacle::Renamed if lacks_name => (
+        RejectionReason::Renamed if lacks_name => (
             weight,
             format!(
                 "{command} is renamed or removed, but {failover} needs {name}. Each Sentinel needs a 'sentinel rename-command' for it"
             ),
         ),
-        Obstacle::Renamed => (
-            Weight::Doubt,
+        RejectionReason::Renamed => (
+            Impact::Doubt,
             format!(
                 "{command} is renamed or removed, and the name that the Sentinels use is not verified. 'balas \
                  sentinel failover-test' tests it"

@@ -1,7 +1,7 @@
 //! Finds the reasons why a failover could fail, and settings that may not be intended.
 
 use super::in_sync;
-use super::refusals::Refusals;
+use super::refusals::RejectedCommands;
 use crate::error::Error;
 use crate::layout::sentinel::SentinelGroup;
 use crate::overview::{Problem, Severity};
@@ -26,7 +26,7 @@ impl Findings {
         let mut findings = Findings::of_failover(group);
         let in_sync = in_sync::Findings::of_sentinels(group);
         findings.problems.extend(in_sync.problems());
-        findings.problems.extend(Refusals::of(group).problems);
+        findings.problems.extend(RejectedCommands::of(group).problems);
         findings.notes.extend(in_sync.warnings.into_iter().chain(in_sync.notes));
         findings
     }

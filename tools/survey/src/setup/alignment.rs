@@ -1,33 +1,33 @@
 //! Computes the users, roles and directives that a node needs to match other nodes.
 
 use super::differences::{self, Nodes};
-use super::{Command, Setup, Topic, command, rules};
+use super::{Command, NodeSetup, SetupCategory, command, rules};
 use client::printable;
 
 /// The directives that only a restart changes.
 const IMMUTABLE: [&[u8]; 2] = [b"databases", b"cluster-databases"];
 
 /// A setting that is missing or different on a node.
-pub struct Gap<'a> {
-    pub topic: Topic,
+pub struct MissingSetting<'a> {
+    pub topic: SetupCategory,
     pub name: &'a [u8],
     pub own: Option<&'a [u8]>,
     pub wanted: &'a [u8],
 }
 
 /// Returns the settings in which `node` differs from most of the reference nodes in `models`.
-pub fn gaps<'a>(node: &'a Setup, models: &Nodes<'a>) -> Vec<Gap<'a>> {
-    let gap = |(topic, name): (Topic, &'a [u8])| {
+pub fn gaps<'a>(node: &'a NodeSetup, models: &Nodes<'a>) -> Vec<MissingSetting<'a>> {
+    let gap = |(topic, name): (SetupCategory, &'a [u8])| {
         let own = node.get(topic, name);
         let wanted = differences::variants(models, topic, name).first()?.0?;
         let can_be_set = match topic {
-            Topic::Role | Topic::User => node.topics.contains_key(&topic),
-            Topic::Directive => own.is_some() && !IMMUTABLE.contains(&name),
-            Topic::Library | Topic::Index | Topic::Definition => false,
+            SetupCategory::Role | SetupCategory::User => node.topics.contains_key(&topic),
+            SetupCategory::Directive => own.is_some() && !IMMUTABLE.contains(&name),
+            SetupCategory::Library | SetupCategory::Index | SetupCategory::Definition => false,
         };
-        let takes_percentage = topic == Topic::Directive && name == b"maxmemory" && node.tells_unsaved();
+        let takes_percentage = topic == SetupCategory::Directive && name == b"maxmemory" && node.tells_unsaved();
         let percentage = takes_percentage.then(|| percentage_of(models, wanted)).flatten();
-        (can_be_set && own != Some(wanted)).then_some(Gap {
+        (can_be_set && own != Some(wanted)).then_some(MissingSetting {
             topic,
             name,
             own,
@@ -40,21 +40,21 @@ pub fn gaps<'a>(node: &'a Setup, models: &Nodes<'a>) -> Vec<Gap<'a>> {
 /// Returns the percentage that a reference node's `maxmemory` was configured as. An absolute value may not suit another
 /// machine.
 fn percentage_of<'a>(models: &Nodes<'a>, bytes: &[u8]) -> Option<&'a [u8]> {
-    let (_, model) = models.iter().find(|(_, one)| one.get(Topic::Directive, b"maxmemory") == Some(bytes))?;
+    let (_, model) = models.iter().find(|(_, one)| one.get(SetupCategory::Directive, b"maxmemory") == Some(bytes))?;
     Some(model.report.text("maxmemory_percentage").as_bytes()).filter(|text| !text.is_empty())
 }
 
 /// Returns the users that exist on `node` but on none of the `models`.
-pub fn extra_users<'a>(node: &'a Setup, models: &Nodes<'_>) -> Vec<&'a Vec<u8>> {
-    let names = node.topics.get(&Topic::User).into_iter().flat_map(|users| users.keys());
-    names.filter(|name| matches!(differences::variants(models, Topic::User, name)[..], [(None, _)])).collect()
+pub fn extra_users<'a>(node: &'a NodeSetup, models: &Nodes<'_>) -> Vec<&'a Vec<u8>> {
+    let names = node.topics.get(&SetupCategory::User).into_iter().flat_map(|users| users.keys());
+    names.filter(|name| matches!(differences::variants(models, SetupCategory::User, name)[..], [(None, _)])).collect()
 }
 
-impl Gap<'_> {
+impl MissingSetting<'_> {
     pub fn command(&self) -> Command {
         match self.topic {
-            Topic::User => rules::replace_user(self.name, self.wanted),
-            Topic::Role => rules::replace_role(self.name, self.wanted),
+            SetupCategory::User => rules::replace_user(self.name, self.wanted),
+            SetupCategory::Role => rules::replace_role(self.name, self.wanted),
             _ => command(&[&"CONFIG", &"SET", &self.name, &self.wanted]),
         }
     }
@@ -62,7 +62,7 @@ impl Gap<'_> {
     /// Returns a text such as `the user 'a'` or `timeout '5'`.
     pub fn describe(&self) -> String {
         match self.topic {
-            Topic::Directive => format!("{} '{}'", printable(self.name), printable(self.wanted)),
+            SetupCategory::Directive => format!("{} '{}'", printable(self.name), printable(self.wanted)),
             topic => topic.naming(&[self.name]),
         }
     }

@@ -1,13 +1,13 @@
 //! Compares node configurations. Messages never contain a password or its hash.
 
 use super::rules::{self, Credentials};
-use super::{Setup, Topic};
+use super::{NodeSetup, SetupCategory};
 use crate::table::listed;
 use client::{Address, printable};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-pub type Nodes<'a> = [(&'a Address, &'a Setup)];
+pub type Nodes<'a> = [(&'a Address, &'a NodeSetup)];
 
 /// A sentence, and the addresses of the nodes that need attention.
 pub type Finding = (String, Vec<String>);
@@ -16,17 +16,17 @@ pub type Finding = (String, Vec<String>);
 pub type Variant<'a> = (Option<&'a [u8]>, Vec<String>);
 
 /// Returns each item that some node has.
-pub fn items<'a>(nodes: &Nodes<'a>) -> BTreeSet<(Topic, &'a [u8])> {
+pub fn items<'a>(nodes: &Nodes<'a>) -> BTreeSet<(SetupCategory, &'a [u8])> {
     let topics = nodes.iter().flat_map(|(_, setup)| &setup.topics);
     topics.flat_map(|(topic, items)| items.keys().map(|name| (*topic, &name[..]))).collect()
 }
 
 /// Returns the values of an item, the most frequent first. A server that lacks a directive or a definition does not count.
-pub fn variants<'a>(nodes: &Nodes<'a>, topic: Topic, name: &[u8]) -> Vec<Variant<'a>> {
+pub fn variants<'a>(nodes: &Nodes<'a>, topic: SetupCategory, name: &[u8]) -> Vec<Variant<'a>> {
     let knowing = nodes.iter().filter(|(_, setup)| setup.topics.contains_key(&topic));
     let values = knowing.map(|&(address, setup)| (setup.get(topic, name), address));
     let mut all = Vec::from_iter(grouped(
-        values.filter(|(value, _)| value.is_some() || !matches!(topic, Topic::Directive | Topic::Definition)),
+        values.filter(|(value, _)| value.is_some() || !matches!(topic, SetupCategory::Directive | SetupCategory::Definition)),
     ));
     all.sort_by_key(|(value, addresses)| (Reverse(addresses.len()), value.is_none()));
     all
@@ -41,10 +41,10 @@ pub fn grouped<'a, K: Ord>(found: impl Iterator<Item = (K, &'a Address)>) -> BTr
 
 /// Returns the differences between nodes. Items that differ in the same way share one finding.
 pub fn between(nodes: &Nodes<'_>) -> Vec<Finding> {
-    let mut found = BTreeMap::<(Topic, Finding), Vec<&[u8]>>::new();
+    let mut found = BTreeMap::<(SetupCategory, Finding), Vec<&[u8]>>::new();
     // The rules of synchronous replication report its mode.
     for (topic, name) in
-        items(nodes).into_iter().filter(|item| *item != (Topic::Directive, b"replication-mode"))
+        items(nodes).into_iter().filter(|item| *item != (SetupCategory::Directive, b"replication-mode"))
     {
         if let [usual, others @ ..] = &variants(nodes, topic, name)[..]
             && !others.is_empty()
@@ -59,20 +59,20 @@ pub fn between(nodes: &Nodes<'_>) -> Vec<Finding> {
     findings.collect()
 }
 
-fn describe(topic: Topic, usual: &Variant<'_>, others: &[Variant<'_>]) -> String {
+fn describe(topic: SetupCategory, usual: &Variant<'_>, others: &[Variant<'_>]) -> String {
     let part = |(value, addresses): &Variant<'_>| {
         let what = match (topic, *value, usual.0) {
             (_, None, _) => "missing".to_owned(),
-            (Topic::Directive, Some(value), _) => format!("'{}'", printable(value)),
+            (SetupCategory::Directive, Some(value), _) => format!("'{}'", printable(value)),
             (_, _, None) => "present only".to_owned(),
-            (Topic::Definition, ..) => "a different definition or aliases".to_owned(),
-            (Topic::Library, ..) => "different code".to_owned(),
+            (SetupCategory::Definition, ..) => "a different definition or aliases".to_owned(),
+            (SetupCategory::Library, ..) => "different code".to_owned(),
             (_, Some(a), Some(b)) if rules::rights(a) == rules::rights(b) => "different passwords".to_owned(),
             _ => "different rules".to_owned(),
         };
         format!("{what} on {}", listed(addresses))
     };
-    Vec::from_iter(others.iter().chain((topic == Topic::Directive).then_some(usual)).map(part)).join("; ")
+    Vec::from_iter(others.iter().chain((topic == SetupCategory::Directive).then_some(usual)).map(part)).join("; ")
 }
 
 pub fn unsaved(nodes: &Nodes<'_>) -> Vec<Finding> {
@@ -89,7 +89,7 @@ pub fn unsaved(nodes: &Nodes<'_>) -> Vec<Finding> {
 /// credentials.
 pub fn refused_links(nodes: &Nodes<'_>, directives: &str) -> Vec<Finding> {
     let finding = |(link, callers): (&Credentials, Vec<String>)| {
-        let forbids = |setup: &Setup| setup.forbids_replication && setup.link.as_ref() == Some(link);
+        let forbids = |setup: &NodeSetup| setup.forbids_replication && setup.link.as_ref() == Some(link);
         let others = nodes.iter().filter(|(address, _)| callers != [address.to_string()]);
         let refusing = others.filter(|(_, setup)| setup.refuses(link) || forbids(setup));
         let (may_log_in, refusing) =

@@ -34,7 +34,7 @@ pub fn command(words: &[&dyn AsRef<[u8]>]) -> Command {
 
 /// A category of node configuration. Roles sort first, because users refer to them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Topic {
+pub enum SetupCategory {
     Role,
     User,
     Directive,
@@ -44,16 +44,16 @@ pub enum Topic {
     Definition,
 }
 
-impl Topic {
+impl SetupCategory {
     /// Returns a text such as `the users 'a', 'b'`.
     pub fn naming(self, names: &[impl AsRef<[u8]>]) -> String {
         const NAMES_SHOWN: usize = 20;
         let (one, several) = match self {
-            Topic::Role => ("role", "roles"),
-            Topic::User => ("user", "users"),
-            Topic::Directive => ("directive", "directives"),
-            Topic::Library => ("function library", "function libraries"),
-            Topic::Index | Topic::Definition => ("index", "indexes"),
+            SetupCategory::Role => ("role", "roles"),
+            SetupCategory::User => ("user", "users"),
+            SetupCategory::Directive => ("directive", "directives"),
+            SetupCategory::Library => ("function library", "function libraries"),
+            SetupCategory::Index | SetupCategory::Definition => ("index", "indexes"),
         };
         let mut shown =
             Vec::from_iter(names.iter().take(NAMES_SHOWN).map(|name| format!("'{}'", printable(name))));
@@ -67,13 +67,13 @@ impl Topic {
 pub type Items = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// Sends a command. Returns `None` for an error reply.
-pub type Ask<'a> = &'a mut dyn FnMut(&[&str]) -> Result<Option<Value>, ClientError>;
+pub type RequestFn<'a> = &'a mut dyn FnMut(&[&str]) -> Result<Option<Value>, ClientError>;
 
 /// A node's configuration. It contains password hashes, but no passwords.
 #[derive(Default)]
-pub struct Setup {
+pub struct NodeSetup {
     /// The items in each category that the node reports.
-    pub topics: BTreeMap<Topic, Items>,
+    pub topics: BTreeMap<SetupCategory, Items>,
     /// The credentials that a server uses for other servers, or a Sentinel for other Sentinels.
     pub link: Option<Credentials>,
     /// The user of `link` may not run PSYNC on this node.
@@ -84,26 +84,26 @@ pub struct Setup {
     pub report: Info,
 }
 
-impl Setup {
-    pub fn of(client: &mut Client) -> Result<Setup, Error> {
-        let ask: Ask<'_> = &mut |words| match client.call(words) {
+impl NodeSetup {
+    pub fn of(client: &mut Client) -> Result<NodeSetup, Error> {
+        let ask: RequestFn<'_> = &mut |words| match client.call(words) {
             Err(ClientError::Reply(_)) => Ok(None),
             reply => reply.map(Some),
         };
         let info =
             ask(&["INFO"]).map(|reply| Info::parse(&reply.map(|reply| reply.text()).unwrap_or_default()));
-        Ok(info.and_then(|info| Setup::read(&info, ask)).map_err(|error| error.at(client.address()))?)
+        Ok(info.and_then(|info| NodeSetup::read(&info, ask)).map_err(|error| error.at(client.address()))?)
     }
 
-    pub fn read(info: &Info, ask: Ask<'_>) -> Result<Setup, ClientError> {
-        let mut setup = Setup { is_balas: info.is_balas(), ..Setup::default() };
+    pub fn read(info: &Info, ask: RequestFn<'_>) -> Result<NodeSetup, ClientError> {
+        let mut setup = NodeSetup { is_balas: info.is_balas(), ..NodeSetup::default() };
         if setup.is_balas {
             setup.report =
                 Info::parse(&ask(&["INFO", "setup"])?.map(|reply| reply.text()).unwrap_or_default());
         }
         if let Some(list) = ask(&["ACL", "LIST"])? {
-            setup.topics.insert(Topic::Role, rules::parse_list(&list, "role"));
-            setup.topics.insert(Topic::User, rules::parse_list(&list, "user"));
+            setup.topics.insert(SetupCategory::Role, rules::parse_list(&list, "role"));
+            setup.topics.insert(SetupCategory::User, rules::parse_list(&list, "user"));
         }
         if info.number("sentinel_masters").is_some() {
             // Without sentinel-pass, a Sentinel uses its requirepass, which it does not reveal.
@@ -119,7 +119,7 @@ impl Setup {
         Ok(setup)
     }
 
-    fn read_directives(&mut self, info: &Info, ask: Ask<'_>) -> Result<(), ClientError> {
+    fn read_directives(&mut self, info: &Info, ask: RequestFn<'_>) -> Result<(), ClientError> {
         let Some(reply) = ask(&[&["CONFIG", "GET"], SHARED_DIRECTIVES, OTHER_DIRECTIVES].concat())? else {
             return Ok(());
         };
@@ -131,10 +131,10 @@ impl Setup {
             }
             Some((name.into(), value))
         });
-        self.topics.insert(Topic::Directive, values.collect());
+        self.topics.insert(SetupCategory::Directive, values.collect());
         self.has_acl_file = !bytes_of(&reply, "aclfile").is_empty();
         let link = credentials(&reply, "masteruser", "masterauth");
-        if let (Some(rules), Ok(user)) = (self.get(Topic::User, link.user()), str::from_utf8(link.user()))
+        if let (Some(rules), Ok(user)) = (self.get(SetupCategory::User, link.user()), str::from_utf8(link.user()))
             && !rules.ends_with(b"+@all")
         {
             let verdict = ask(&["ACL", "DRYRUN", user, "PSYNC", "?", "-1"])?;
@@ -147,13 +147,13 @@ impl Setup {
 
     /// Reads libraries and indexes, but only if INFO shows that they exist, because a node counts unknown commands as
     /// errors.
-    fn read_dataset(&mut self, info: &Info, ask: Ask<'_>) -> Result<(), ClientError> {
+    fn read_dataset(&mut self, info: &Info, ask: RequestFn<'_>) -> Result<(), ClientError> {
         let libraries = match info.number("number_of_libraries") {
             Some(1..) => ask(&["FUNCTION", "LIST", "WITHCODE"])?.as_ref().map(client::libraries),
             _ => Some(Items::new()),
         };
         let digests = |all: Items| all.into_iter().map(|(name, code)| (name, digest(&code))).collect();
-        self.topics.extend(libraries.map(|all| (Topic::Library, digests(all))));
+        self.topics.extend(libraries.map(|all| (SetupCategory::Library, digests(all))));
 
         let has_stock_module = !info.is_balas() && !info.text("module").is_empty();
         let search = if has_stock_module { ask(&["INFO", "search"])? } else { None };
@@ -164,22 +164,22 @@ impl Setup {
         };
         // FT.INFO would ask all shards, and count as a use of a temporary index.
         let index = |name: &Value| (name.text().into_bytes(), Vec::new());
-        self.topics.extend(indexes.map(|all| (Topic::Index, all.iter().map(index).collect())));
+        self.topics.extend(indexes.map(|all| (SetupCategory::Index, all.iter().map(index).collect())));
         let digests = Vec::from_iter(self.report.text("index_digests").split_whitespace().map(Vec::from));
         // FT._LIST leaves out the indexes that the user may not read.
-        if let Some(indexes) = self.topics.get(&Topic::Index).filter(|all| all.len() == digests.len()) {
-            self.topics.insert(Topic::Definition, indexes.keys().cloned().zip(digests).collect());
+        if let Some(indexes) = self.topics.get(&SetupCategory::Index).filter(|all| all.len() == digests.len()) {
+            self.topics.insert(SetupCategory::Definition, indexes.keys().cloned().zip(digests).collect());
         }
         Ok(())
     }
 
-    pub fn get(&self, topic: Topic, name: &[u8]) -> Option<&[u8]> {
+    pub fn get(&self, topic: SetupCategory, name: &[u8]) -> Option<&[u8]> {
         self.topics.get(&topic)?.get(name).map(Vec::as_slice)
     }
 
     /// Whether the node is known to refuse a login.
     pub fn refuses(&self, login: &Credentials) -> bool {
-        self.topics.contains_key(&Topic::User) && !login.fit(self.get(Topic::User, login.user()))
+        self.topics.contains_key(&SetupCategory::User) && !login.fit(self.get(SetupCategory::User, login.user()))
     }
 
     pub fn tells_unsaved(&self) -> bool {
@@ -190,7 +190,7 @@ impl Setup {
     pub fn unsaved(&self, only: Option<&str>) -> Option<String> {
         // `balas cluster up` opens the HTTP port after each start.
         let is_wanted = |name: &str| only.map_or(name != "http-port", |only| name == only);
-        let lists = [(Topic::User, "unsaved_users"), (Topic::Directive, "unsaved_directives")];
+        let lists = [(SetupCategory::User, "unsaved_users"), (SetupCategory::Directive, "unsaved_directives")];
         let parts = Vec::from_iter(lists.into_iter().filter_map(|(topic, list)| {
             let names = Vec::from_iter(
                 self.report.text(list).split_ascii_whitespace().filter(|name| is_wanted(name)),
@@ -201,16 +201,16 @@ impl Setup {
     }
 
     /// Whether [`include_warning`] applies to saving these topics.
-    pub fn may_repeat_users(&self, topics: &[Topic]) -> bool {
+    pub fn may_repeat_users(&self, topics: &[SetupCategory]) -> bool {
         !self.is_balas && !self.has_acl_file && !self.save_commands(topics).is_empty()
     }
 
     /// Returns the commands that persist these categories. Libraries and indexes need none, because they are part of
     /// the dataset.
-    pub fn save_commands(&self, topics: &[Topic]) -> Vec<Command> {
-        let has_users = topics.contains(&Topic::User) || topics.contains(&Topic::Role);
+    pub fn save_commands(&self, topics: &[SetupCategory]) -> Vec<Command> {
+        let has_users = topics.contains(&SetupCategory::User) || topics.contains(&SetupCategory::Role);
         let users = (has_users && self.has_acl_file).then(|| command(&[&"ACL", &"SAVE"]));
-        let rewrites = topics.contains(&Topic::Directive) || has_users && !self.has_acl_file;
+        let rewrites = topics.contains(&SetupCategory::Directive) || has_users && !self.has_acl_file;
         users.into_iter().chain(rewrites.then(|| command(&[&"CONFIG", &"REWRITE"]))).collect()
     }
 }

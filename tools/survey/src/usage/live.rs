@@ -1,8 +1,8 @@
 //! Measures one node of each shard, and says how exact the result is.
 
 use super::reader::{Rate, Reader};
-use super::report::{Balance, Compression, Report};
-use super::tally::Tally;
+use super::report::{MemoryAccounting, Compression, Report};
+use super::tally::UsageAccumulator;
 use crate::error::Error;
 use crate::table::{bytes, plural};
 use crate::{Kind, Node, Overview, Role, State};
@@ -58,10 +58,10 @@ pub fn measure(
     let (nodes, mut errors) = choose_nodes(overview);
     let rate = rate_for(&nodes, options.samples);
     let mut waiting = nodes.iter().filter_map(|node| node.target.as_ref());
-    let mut tally = Tally::new(&options.separators);
+    let mut tally = UsageAccumulator::new(&options.separators);
     let mut readers = Vec::new();
     let mut done_keys = 0;
-    let mut balance = Balance::default();
+    let mut balance = MemoryAccounting::default();
     let mut certain_bytes = Some(0);
     let mut finished = Vec::new();
     tally.strings = options.reads_strings.then(Default::default);
@@ -159,7 +159,7 @@ fn rate_for(nodes: &[&Node], samples: Option<u64>) -> Rate {
     }
 }
 
-fn add_node(balance: &mut Balance, info: &Info) {
+fn add_node(balance: &mut MemoryAccounting, info: &Info) {
     let used = info.number("used_memory").unwrap_or(0);
     let overhead = OVERHEADS.iter().filter_map(|name| info.number(name)).fold(0, u64::saturating_add);
     balance.used_bytes = balance.used_bytes.saturating_add(used);
@@ -177,7 +177,7 @@ fn notes(report: &Report, hits: u64) -> Vec<String> {
         Some(size) => format!("{sample} Every key of {} or more is included.", bytes(size)),
         None => format!("{sample} It may miss a few very large keys, which the margins do not cover."),
     }];
-    if let Some(Balance { used_bytes, overhead_bytes, unexplained_bytes }) = report.balance {
+    if let Some(MemoryAccounting { used_bytes, overhead_bytes, unexplained_bytes }) = report.balance {
         let [used, overhead, rest] = [used_bytes, overhead_bytes, unexplained_bytes].map(bytes);
         let doubt =
             if report.certain_bytes.is_none() { ", and any large keys that the sample missed" } else { "" };

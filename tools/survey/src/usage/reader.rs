@@ -2,7 +2,7 @@
 //! busy.
 
 use super::sums::Key;
-use super::tally::Tally;
+use super::tally::UsageAccumulator;
 use client::{Address, Auth, Client, ClientError, Info, Value};
 use std::collections::BTreeSet;
 
@@ -34,7 +34,7 @@ enum Method {
 }
 
 /// The pass through one database.
-struct Pass {
+struct DatabaseScan {
     database: u64,
     method: Method,
     one_in: u64,
@@ -57,7 +57,7 @@ pub(super) struct Reader {
     method: Method,
     /// The databases still to be sampled, with their key counts.
     databases: std::vec::IntoIter<(u64, u64)>,
-    pass: Option<Pass>,
+    pass: Option<DatabaseScan>,
 }
 
 impl Reader {
@@ -80,7 +80,7 @@ impl Reader {
     }
 
     /// Begins a round. Returns false if the sample is complete.
-    pub(super) fn send(&mut self, tally: &mut Tally) -> Result<bool, ClientError> {
+    pub(super) fn send(&mut self, tally: &mut UsageAccumulator) -> Result<bool, ClientError> {
         if self.pass.as_ref().is_none_or(|pass| pass.wanted == 0 && pass.names.is_empty()) {
             self.pass = self.next_pass(tally)?;
         }
@@ -106,7 +106,7 @@ impl Reader {
         connection.flush().map(|()| true)
     }
 
-    fn next_pass(&mut self, tally: &mut Tally) -> Result<Option<Pass>, ClientError> {
+    fn next_pass(&mut self, tally: &mut UsageAccumulator) -> Result<Option<DatabaseScan>, ClientError> {
         for (database, keys) in &mut self.databases {
             let selected = (database != 0).then(|| self.client.call(&["SELECT", &database.to_string()]));
             match selected.transpose().and_then(|_| self.client.call(&["SCAN", "0", "COUNT", "1"])) {
@@ -127,13 +127,13 @@ impl Reader {
             let cursor = "0".to_owned();
             let names = Vec::new();
             let outliers = BTreeSet::new();
-            return Ok(Some(Pass { database, method, one_in, cursor, wanted, names, outliers }));
+            return Ok(Some(DatabaseScan { database, method, one_in, cursor, wanted, names, outliers }));
         }
         Ok(None)
     }
 
     /// Reads a round's replies. Returns the number of keys that they represent.
-    pub(super) fn receive(&mut self, tally: &mut Tally) -> Result<u64, ClientError> {
+    pub(super) fn receive(&mut self, tally: &mut UsageAccumulator) -> Result<u64, ClientError> {
         let Reader { client, source, info, pass: Some(pass), .. } = self else { return Ok(0) };
         let database = pass.database;
         let source = source.as_str();
@@ -151,14 +151,14 @@ impl Reader {
     }
 }
 
-impl Pass {
+impl DatabaseScan {
     /// Reads the replies about `names`. `blank` has the fields that all keys of the pass share.
     fn receive_details(
         &mut self,
         client: &mut Client,
         used_bytes: u64,
         blank: &Key<'_>,
-        tally: &mut Tally,
+        tally: &mut UsageAccumulator,
     ) -> Result<(), ClientError> {
         for name in std::mem::take(&mut self.names) {
             let connection = client.connection();
@@ -216,7 +216,7 @@ impl Pass {
 }
 
 /// Adds an item of SCAN with USAGE.
-fn add_usage(item: &Value, blank: &Key<'_>, tally: &mut Tally) {
+fn add_usage(item: &Value, blank: &Key<'_>, tally: &mut UsageAccumulator) {
     use Value::Integer;
     let [name, type_name, Integer(bytes @ 0..), Integer(expiry), Integer(weight @ 1..)] = item.items() else {
         tally.hidden_keys += blank.weight;

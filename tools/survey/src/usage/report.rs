@@ -11,15 +11,15 @@ pub struct Report {
     pub measured_keys: u64,
     /// Every key of at least this size was counted. `None` if a key of any size can be missing.
     pub certain_bytes: Option<u64>,
-    pub total: Amount,
+    pub total: MemoryUsage,
     pub prefixes: Vec<Prefix>,
-    pub types: Vec<Part>,
-    pub databases: Vec<Part>,
+    pub types: Vec<NamedUsage>,
+    pub databases: Vec<NamedUsage>,
     pub largest_keys: Vec<LargeKey>,
     /// The approximate number of keys that the user may not read. They are excluded from all other totals.
     pub hidden_keys: u64,
     /// `None` for files, and if some keys were left out.
-    pub balance: Option<Balance>,
+    pub balance: Option<MemoryAccounting>,
     pub compression: Compression,
     /// Sentences about how exact the result is.
     pub notes: Vec<String>,
@@ -37,7 +37,7 @@ pub struct Compression {
 }
 
 #[derive(Clone, Copy, Default, Serialize)]
-pub struct Amount {
+pub struct MemoryUsage {
     pub bytes: u64,
     /// The margin of error for `bytes`, at a confidence of at least 95%.
     pub margin_bytes: u64,
@@ -47,10 +47,10 @@ pub struct Amount {
 }
 
 #[derive(Serialize)]
-pub struct Part {
+pub struct NamedUsage {
     pub name: String,
     #[serde(flatten)]
-    pub amount: Amount,
+    pub amount: MemoryUsage,
 }
 
 #[derive(Serialize)]
@@ -58,8 +58,8 @@ pub struct Prefix {
     /// Such as `user:*:cart`. A key belongs to only one of the prefixes of a list.
     pub name: String,
     #[serde(flatten)]
-    pub amount: Amount,
-    pub types: Vec<Part>,
+    pub amount: MemoryUsage,
+    pub types: Vec<NamedUsage>,
     /// The nested prefixes. If there are any, they add up to this prefix.
     pub prefixes: Vec<Prefix>,
 }
@@ -78,7 +78,7 @@ pub struct LargeKey {
 
 /// Reconciles the memory that INFO reports with the memory measured for keys.
 #[derive(Default, Serialize)]
-pub struct Balance {
+pub struct MemoryAccounting {
     pub used_bytes: u64,
     /// The memory used by an empty server, plus buffers, scripts and search indexes.
     pub overhead_bytes: u64,

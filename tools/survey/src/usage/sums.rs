@@ -1,6 +1,6 @@
 //! Estimates totals from a sample in which each key represents a known number of keys (Horvitz-Thompson).
 
-use super::report::{Amount, Part};
+use super::report::{MemoryUsage, NamedUsage};
 use std::cmp::Reverse;
 
 /// The z-score for a 95% confidence interval.
@@ -46,9 +46,9 @@ impl Sums {
         self.keys_without_expiry += other.keys_without_expiry;
     }
 
-    pub(super) fn amount(&self) -> Amount {
+    pub(super) fn amount(&self) -> MemoryUsage {
         let whole = |number: f64| number.round() as u64;
-        Amount {
+        MemoryUsage {
             bytes: whole(self.bytes),
             margin_bytes: whole(DEVIATIONS * self.variance.sqrt()),
             keys: whole(self.keys),
@@ -83,10 +83,10 @@ impl Breakdown {
         total
     }
 
-    pub(super) fn parts(&self, name_of: &dyn Fn(u64) -> String) -> Vec<Part> {
+    pub(super) fn parts(&self, name_of: &dyn Fn(u64) -> String) -> Vec<NamedUsage> {
         let parts =
-            self.0.iter().map(|(number, sums)| Part { name: name_of(*number), amount: sums.amount() });
-        let mut parts: Vec<Part> = parts.collect();
+            self.0.iter().map(|(number, sums)| NamedUsage { name: name_of(*number), amount: sums.amount() });
+        let mut parts: Vec<NamedUsage> = parts.collect();
         parts.sort_by_key(|part| Reverse(part.amount.bytes));
         parts
     }

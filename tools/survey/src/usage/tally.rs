@@ -1,6 +1,6 @@
 //! Accumulates the memory usage of keys from nodes or files.
 
-use super::compression::Strings;
+use super::compression::StringSample;
 use super::names::segments;
 use super::prefixes::Tree;
 use super::report::{LargeKey, Report};
@@ -12,7 +12,7 @@ const LARGEST_KEYS: usize = 50;
 const NAME_BYTES_MAX: usize = 1024;
 
 #[derive(Default)]
-pub struct Tally {
+pub struct UsageAccumulator {
     separators: Vec<u8>,
     tree: Tree,
     type_names: Vec<String>,
@@ -26,12 +26,12 @@ pub struct Tally {
     /// What the measurement has added to `keyspace_hits`.
     pub hits: u64,
     /// The string sample, collected only if compression will be estimated.
-    pub(super) strings: Option<Strings>,
+    pub(super) strings: Option<StringSample>,
 }
 
-impl Tally {
-    pub fn new(separators: &str) -> Tally {
-        Tally { separators: separators.into(), ..Tally::default() }
+impl UsageAccumulator {
+    pub fn new(separators: &str) -> UsageAccumulator {
+        UsageAccumulator { separators: separators.into(), ..UsageAccumulator::default() }
     }
 
     pub fn add(&mut self, key: &Key<'_>) {

@@ -2,14 +2,14 @@
 
 use crate::format::{bytes, count, micros, percent, seconds};
 use crate::table::{Cell, Column, Row, Table};
-use survey::{Overview, Part};
+use survey::{Overview, DetailTable};
 
 const NODE: Column = Column::text("NODE").cut_to(21);
 
 /// Builds a details table. `row` returns a row's node address, if any, and its cells. `none` is the message for an
 /// empty table.
 fn table<T, const N: usize>(
-    part: &Option<Part<T>>,
+    part: &Option<DetailTable<T>>,
     none: &str,
     columns: [Column; N],
     row: impl Fn(&T) -> (Option<&String>, [Cell; N]),
