@@ -2,7 +2,7 @@
 
 use crate::monitoring;
 use crate::table::{Row, Sort, Table};
-use crate::views::{self, Medium, Trends, VIEWS};
+use crate::views::{self, OutputTarget, Trends, VIEWS};
 use admin::View;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use std::collections::VecDeque;
@@ -132,7 +132,7 @@ impl App {
     }
 
     pub(crate) fn table(&self) -> Table {
-        let medium = Medium::Screen { width: self.viewport.width, trends: &self.trends };
+        let medium = OutputTarget::Screen { width: self.viewport.width, trends: &self.trends };
         let mut table = views::table(self.view, &self.overview, medium);
         if let Some(sort) = self.sorts[self.position()] {
             table.sort(sort);

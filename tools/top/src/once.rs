@@ -1,7 +1,7 @@
 //! Prints one overview as plain text or as JSON.
 
 use crate::format;
-use crate::views::{self, Medium, summary};
+use crate::views::{self, OutputTarget, summary};
 use admin::{Top, View};
 use std::io::{self, Write};
 use survey::Overview;
@@ -25,7 +25,7 @@ fn lines(args: &Top, overview: &Overview) -> Vec<String> {
     let migrations = overview.migrations.iter().map(summary::migration);
     lines.extend(migrations.map(|text| format!("{} {text}", summary::MIGRATION_LABEL)));
     lines.push(String::new());
-    let table = views::table(args.view, overview, Medium::Plain);
+    let table = views::table(args.view, overview, OutputTarget::Plain);
     lines.extend(table.notes.iter().map(|note| format::visible(note)));
     if !table.rows.is_empty() {
         let fit = table.fit(usize::MAX);

@@ -117,7 +117,7 @@ pub(crate) struct Table {
 }
 
 /// The columns that are shown, with their widths.
-pub(crate) struct Fit {
+pub(crate) struct ColumnLayout {
     columns: Vec<(usize, usize)>,
     gap: usize,
     width: usize,
@@ -192,7 +192,7 @@ impl Table {
         self.columns[at].min_width.map_or(full_width, |min_width| min_width.min(full_width))
     }
 
-    pub(crate) fn fit(&self, width: usize) -> Fit {
+    pub(crate) fn fit(&self, width: usize) -> ColumnLayout {
         let full: Vec<usize> = (0..self.columns.len()).map(|at| self.full_width(at)).collect();
         let mut columns: Vec<_> = (0..full.len()).map(|at| (at, self.narrowest(at, full[at]))).collect();
         let used = |columns: &[(usize, usize)]| columns.iter().map(|(_, w)| w + 1).sum::<usize>().max(1) - 1;
@@ -211,20 +211,20 @@ impl Table {
             spare -= 1;
         }
         let gap = (spare / (columns.len().max(2) - 1)).min(GAP_MAX - 1) + 1;
-        Fit { columns, gap, width }
+        ColumnLayout { columns, gap, width }
     }
 
     /// Returns the titles of the columns that are shown.
-    pub(crate) fn titles(&self, fit: &Fit) -> Vec<&'static str> {
+    pub(crate) fn titles(&self, fit: &ColumnLayout) -> Vec<&'static str> {
         fit.columns.iter().map(|(at, _)| self.columns[*at].title).collect()
     }
 
-    pub(crate) fn header(&self, fit: &Fit) -> Line<'static> {
+    pub(crate) fn header(&self, fit: &ColumnLayout) -> Line<'static> {
         let cells = (0..self.columns.len()).map(|at| Cell::text(&self.title(at))).collect();
         self.line(&Row { cells, ..Row::default() }, fit).bold()
     }
 
-    pub(crate) fn line(&self, row: &Row, fit: &Fit) -> Line<'static> {
+    pub(crate) fn line(&self, row: &Row, fit: &ColumnLayout) -> Line<'static> {
         let mut line = Line::default();
         for &(at, width) in &fit.columns {
             if let Some((title, banner)) = &row.banner

@@ -25,7 +25,7 @@ pub(crate) type Trends = HashMap<String, VecDeque<Option<f64>>>;
 
 /// Where a table is shown.
 #[derive(Clone, Copy)]
-pub(crate) enum Medium<'a> {
+pub(crate) enum OutputTarget<'a> {
     Screen {
         width: usize,
         trends: &'a Trends,
@@ -48,7 +48,7 @@ pub(crate) fn request(view: View, node: Option<String>) -> Request {
     }
 }
 
-pub(crate) fn table(view: View, overview: &Overview, medium: Medium) -> Table {
+pub(crate) fn table(view: View, overview: &Overview, medium: OutputTarget) -> Table {
     match view {
         View::Nodes => nodes::table(overview, medium),
         View::Commands => details::commands(overview),

@@ -1,6 +1,6 @@
 //! The table with one line for each node.
 
-use super::Medium;
+use super::OutputTarget;
 use crate::format;
 use crate::table::{Cell, Column, Row, Table};
 use ratatui::style::Style;
@@ -48,10 +48,10 @@ const SYNC_COLUMNS: [&str; 4] = ["MODE", "SYNC", "WAITS", "UNACK"];
 /// The columns that a narrow screen drops in favor of the sync columns, or of columns that explain a problem.
 const LESSER_COLUMNS: [&str; 3] = ["HIT", "NET/S", "P99"];
 
-pub(super) fn table(overview: &Overview, medium: Medium) -> Table {
+pub(super) fn table(overview: &Overview, medium: OutputTarget) -> Table {
     let mut rows = Vec::new();
     let mut shards: Vec<&Shard> = overview.shards.iter().collect();
-    if let Medium::Screen { .. } = medium {
+    if let OutputTarget::Screen { .. } = medium {
         shards.sort_by_cached_key(|shard| overview.worst_problem(&shard.nodes).unwrap_or(Severity::Note));
     }
     for shard in shards {
@@ -61,9 +61,9 @@ pub(super) fn table(overview: &Overview, medium: Medium) -> Table {
         rows.push(Row { is_attached: at > 0, ..row(node, "", None, medium) });
     }
     let mut table = Table::new(&COLUMNS, rows.into_iter());
-    let width = if let Medium::Screen { width, .. } = medium { width } else { usize::MAX };
+    let width = if let OutputTarget::Screen { width, .. } = medium { width } else { usize::MAX };
     let has_limits = overview.servers().any(|node| node.figures.maxmemory_bytes.is_some());
-    let is_plain = matches!(medium, Medium::Plain);
+    let is_plain = matches!(medium, OutputTarget::Plain);
     let is_cluster = overview.kind == Kind::Cluster;
     for (title, is_shown) in [
         ("GROUP", overview.kind == Kind::Sentinel),
@@ -120,17 +120,17 @@ fn choose_slot_column(table: &mut Table, overview: &Overview, width: usize) {
     }
 }
 
-fn server_row(shard: &Shard, at: usize, medium: Medium) -> Row {
+fn server_row(shard: &Shard, at: usize, medium: OutputTarget) -> Row {
     let branch = match medium {
-        Medium::Screen { .. } if at > 0 && at + 1 == shard.nodes.len() => "└ ",
-        Medium::Screen { .. } if at > 0 => "├ ",
+        OutputTarget::Screen { .. } if at > 0 && at + 1 == shard.nodes.len() => "└ ",
+        OutputTarget::Screen { .. } if at > 0 => "├ ",
         _ => "",
     };
     Row { is_attached: at > 0, ..row(&shard.nodes[at], branch, (at == 0).then_some(shard), medium) }
 }
 
 /// Builds a node's row. `shard` is set only for the first node of a shard.
-fn row(node: &Node, branch: &str, shard: Option<&Shard>, medium: Medium) -> Row {
+fn row(node: &Node, branch: &str, shard: Option<&Shard>, medium: OutputTarget) -> Row {
     let role = match node.role {
         Role::Master => "master",
         Role::Replica => "replica",
@@ -139,7 +139,7 @@ fn row(node: &Node, branch: &str, shard: Option<&Shard>, medium: Medium) -> Row 
     // Plain text has no empty cells, so that scripts can split on whitespace.
     let or_blank = |text: Option<String>| match text.filter(|text| !text.is_empty()) {
         Some(text) => Cell::text(&text),
-        None => Cell::text(if matches!(medium, Medium::Plain) { "-" } else { "" }),
+        None => Cell::text(if matches!(medium, OutputTarget::Plain) { "-" } else { "" }),
     };
     let ranges = shard.map(|shard| shard.slots.iter().map(ToString::to_string).collect::<Vec<_>>().join(","));
     let first_slot = shard.and_then(|shard| shard.slots.first()).map(|range| f64::from(range.first));
@@ -212,8 +212,8 @@ fn sync_cells(node: &Node) -> [Cell; 4] {
     ]
 }
 
-fn trend(node: &Node, medium: Medium) -> Cell {
-    let Medium::Screen { trends, .. } = medium else { return Cell::default() };
+fn trend(node: &Node, medium: OutputTarget) -> Cell {
+    let OutputTarget::Screen { trends, .. } = medium else { return Cell::default() };
     let bars = trends.get(&node.id).map(|values| format::bars(values.iter().copied())).unwrap_or_default();
     Cell::text(&bars).styled(Style::new().cyan()).sorted_as(node.figures.ops_per_s)
 }

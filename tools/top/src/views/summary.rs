@@ -1,6 +1,6 @@
 //! The state of the whole deployment in words: its size, its totals, its problems and its changes.
 
-use super::Medium;
+use super::OutputTarget;
 use crate::format;
 use crate::table::{Cell, Column, Row, Table};
 use ratatui::style::Style;
@@ -101,10 +101,10 @@ pub(crate) fn label(severity: Severity) -> (&'static str, Style) {
 }
 
 /// Returns all problems, and then the changes with their time.
-pub(crate) fn problems(overview: &Overview, medium: Medium) -> Table {
+pub(crate) fn problems(overview: &Overview, medium: OutputTarget) -> Table {
     let room = match medium {
-        Medium::Screen { width, .. } => width.saturating_sub(LABEL_WIDTH + 1),
-        Medium::Plain => usize::MAX,
+        OutputTarget::Screen { width, .. } => width.saturating_sub(LABEL_WIDTH + 1),
+        OutputTarget::Plain => usize::MAX,
     };
     let problems = overview.problems.iter().map(|problem| {
         let (label, style) = label(problem.severity);
