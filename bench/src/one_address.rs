@@ -6,7 +6,7 @@ use crate::cluster::wait;
 use crate::error::BenchError;
 use crate::server::{Server, Setup};
 use crate::{stats, table};
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::haproxy::{Haproxy, SHIPPED, USUAL};
 use balas_tests::ports::ReservedPort;
 use balas_tests::process::Process;
@@ -78,22 +78,22 @@ pub fn compare(programs: &[&Path], rounds: u32) -> Result<(), BenchError> {
 
 struct Sentinel {
     _process: Process,
-    _folder: TempFolder,
+    _dir: TempDir,
     reserved: ReservedPort,
 }
 
 impl Sentinel {
     fn start(program: &Path, master_port: u16) -> io::Result<Sentinel> {
-        let (reserved, folder) = (ReservedPort::choose(), TempFolder::new());
-        let (port, file) = (reserved.port, folder.join("sentinel.conf"));
+        let (reserved, dir) = (ReservedPort::choose(), TempDir::new());
+        let (port, file) = (reserved.port, dir.join("sentinel.conf"));
         let monitor = format!("sentinel monitor m 127.0.0.1 {master_port} 2");
         std::fs::write(
             &file,
             format!("bind 127.0.0.1\nport {port}\n{monitor}\nsentinel down-after-milliseconds m 5000\n"),
         )?;
         let process =
-            Process::with_log(Command::new(program).arg(file).arg("--sentinel"), &folder.join("log"))?;
-        Ok(Sentinel { _process: process, _folder: folder, reserved })
+            Process::with_log(Command::new(program).arg(file).arg("--sentinel"), &dir.join("log"))?;
+        Ok(Sentinel { _process: process, _dir: dir, reserved })
     }
 
     /// Returns the text of the reply, or of the failure.

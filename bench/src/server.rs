@@ -2,7 +2,7 @@
 
 use crate::clock::{Stopwatch, sleep_ms};
 use crate::error::BenchError;
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::ports::ReservedPort;
 use balas_tests::process::{Process, signal};
 use client::{Address, Auth, Client, ClientError, Info};
@@ -50,7 +50,7 @@ pub struct Server {
     auth: Auth,
     command: Command,
     process: Process,
-    dir: TempFolder,
+    dir: TempDir,
     _port: ReservedPort,
 }
 
@@ -63,7 +63,7 @@ impl Server {
     /// Like [`Server::start`], with other settings.
     pub fn start_with(program: &Path, setup: &Setup) -> Result<Server, BenchError> {
         let label = program.display().to_string();
-        let (reserved, dir) = (ReservedPort::choose(), TempFolder::new());
+        let (reserved, dir) = (ReservedPort::choose(), TempDir::new());
         let port = reserved.port;
         let mut command = match setup.wrapper {
             [] if setup.is_pinned => pinned(program, setup.core),

@@ -88,7 +88,7 @@ fn a_mixed_cluster_forms() {
     let log = first.log();
     let warnings = log.lines().filter(|line| line.contains("Received unknown")).count();
     assert!(warnings <= 4, "{log}");
-    let conf = std::fs::read(first.folder.join("nodes.conf")).unwrap();
+    let conf = std::fs::read(first.dir.join("nodes.conf")).unwrap();
     let conf = NodesConf::parse(&conf, false).unwrap();
     assert_eq!((conf.nodes.len(), conf.saw_vars), (4, true));
     if let Ok(path) = std::env::var("BALAS_CAPTURE") {
@@ -206,7 +206,7 @@ fn slots_migrate_in_both_directions() {
 fn redis_reads_our_nodes_conf() {
     let (first, _second, mut nodes) = mixed_cluster(&[]);
     let mut stock = stock_node(&[]);
-    std::fs::write(stock.folder.join("nodes.conf"), nodes[0].machine.nodes_conf_text()).unwrap();
+    std::fs::write(stock.dir.join("nodes.conf"), nodes[0].machine.nodes_conf_text()).unwrap();
     let ours = nodes.remove(0);
     let (id, port) = (ours.id(), ours.port);
     drop(ours);

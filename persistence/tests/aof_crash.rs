@@ -267,7 +267,7 @@ fn the_upgrade_of_an_old_aof_survives_a_crash_at_any_operation() {
         let mut file = storage.create("appendonly.aof").unwrap();
         file.write_all(&base(5)).unwrap();
         file.sync().unwrap();
-        storage.sync_folder("").unwrap();
+        storage.sync_dir("").unwrap();
         let done = storage.operations();
         (storage, done)
     };
@@ -302,9 +302,9 @@ fn a_missing_file_of_the_manifest_is_an_error() {
 #[test]
 fn the_aof_works_with_the_file_system() {
     use balas_persistence::storage::Disk;
-    let folder = std::env::temp_dir().join(format!("balas-aof-{}", std::process::id()));
-    std::fs::create_dir_all(&folder).unwrap();
-    let (disk, names) = (Disk::new(&folder), AofNames::default());
+    let dir = std::env::temp_dir().join(format!("balas-aof-{}", std::process::id()));
+    std::fs::create_dir_all(&dir).unwrap();
+    let (disk, names) = (Disk::new(&dir), AofNames::default());
     let mut aof = AofWriter::open(disk.clone(), names.clone(), Manifest::default(), Some(10), |file| {
         file.write_all(&base(1))
     })
@@ -318,7 +318,7 @@ fn the_aof_works_with_the_file_system() {
     let removed = aof.finish_rewrite(None).unwrap();
     assert_eq!(removed, ["appendonly.aof.1.incr.aof", "appendonly.aof.1.base.rdb"]);
     aof.close().unwrap();
-    let text = std::fs::read_to_string(folder.join("appendonlydir/appendonly.aof.manifest")).unwrap();
+    let text = std::fs::read_to_string(dir.join("appendonlydir/appendonly.aof.manifest")).unwrap();
     assert_eq!(
         text,
         "file appendonly.aof.2.base.rdb seq 2 type b\n\
@@ -330,5 +330,5 @@ fn the_aof_works_with_the_file_system() {
     let mut bytes = Vec::new();
     disk.read("appendonlydir/appendonly.aof.2.incr.aof").unwrap().read_to_end(&mut bytes).unwrap();
     assert_eq!(bytes, command(2));
-    std::fs::remove_dir_all(folder).unwrap();
+    std::fs::remove_dir_all(dir).unwrap();
 }

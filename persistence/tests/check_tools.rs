@@ -4,7 +4,7 @@
 extern crate balas_tests;
 
 use balas_persistence::check::{AofMode, RdbMode, check_aof, check_aof_command, check_rdb};
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::missing::tool;
 use balas_tests::process::Process;
 use balas_tests::runner::main;
@@ -18,8 +18,8 @@ fn stock(name: &str, arguments: &[&str], answer: &str) -> (String, i32) {
 }
 
 fn fixtures() -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
-    let mut files: Vec<_> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
+    let mut files: Vec<_> = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.retain(|path| path.extension().is_some_and(|extension| extension == "rdb"));
     files.sort();
     assert!(files.len() >= 7);
@@ -40,7 +40,7 @@ fn without_source_lines(text: &str) -> String {
 
 #[test]
 fn rdb_reports_are_those_of_redis() {
-    let folder = TempFolder::new();
+    let dir = TempDir::new();
     for path in fixtures() {
         let whole = fs::read(&path).unwrap();
         let mut variants = vec![whole.clone()];
@@ -54,7 +54,7 @@ fn rdb_reports_are_those_of_redis() {
             variants.push(damaged);
         }
         for (index, bytes) in variants.iter().enumerate() {
-            let file = folder.join("x.rdb");
+            let file = dir.join("x.rdb");
             fs::write(&file, bytes).unwrap();
             let mut ours = Vec::new();
             let code = check_rdb(&file, RdbMode::Validity, 1_900_000_000_000, &mut ours).unwrap();
@@ -125,8 +125,8 @@ fn without_explanations(text: &str) -> String {
 
 #[test]
 fn aof_reports_and_truncated_files_are_those_of_redis() {
-    let folder = TempFolder::new();
-    let file = folder.join("x.aof");
+    let dir = TempDir::new();
+    let file = dir.join("x.aof");
     let name = file.to_str().unwrap();
     let modes: [(&[&str], AofMode, &str); 5] = [
         (&[], AofMode::Check, ""),
@@ -156,10 +156,10 @@ fn aof_reports_and_truncated_files_are_those_of_redis() {
 
 #[test]
 fn reports_of_multi_part_aofs_are_those_of_redis() {
-    let folder = TempFolder::new();
+    let dir = TempDir::new();
     let base =
         fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/list-quicklist.rdb")).unwrap();
-    let manifest = folder.join("a.manifest");
+    let manifest = dir.join("a.manifest");
     let name = manifest.to_str().unwrap();
     let torn = &SET[..20];
     for (base, first, second) in [
@@ -172,9 +172,9 @@ fn reports_of_multi_part_aofs_are_those_of_redis() {
     ] {
         for (flags, mode) in [(&[][..], AofMode::Check), (&["--fix"][..], AofMode::Fix)] {
             let write = || {
-                fs::write(folder.join("b"), base).unwrap();
-                fs::write(folder.join("i1"), first).unwrap();
-                fs::write(folder.join("i2"), second).unwrap();
+                fs::write(dir.join("b"), base).unwrap();
+                fs::write(dir.join("i1"), first).unwrap();
+                fs::write(dir.join("i2"), second).unwrap();
                 fs::write(&manifest, "file b seq 1 type b\nfile i1 seq 1 type i\nfile i2 seq 2 type i\n")
                     .unwrap();
             };
@@ -185,7 +185,7 @@ fn reports_of_multi_part_aofs_are_those_of_redis() {
             let arguments: Vec<_> = flags.iter().copied().chain([name]).collect();
             let (theirs, their_code) = stock("redis-check-aof", &arguments, "y\n");
             // Redis 7.0 prints the name of the base without its folder, and Redis 7.2 with it.
-            let path = format!("RDB file {}", folder.join("b").display());
+            let path = format!("RDB file {}", dir.join("b").display());
             assert_eq!(
                 without_explanations(&String::from_utf8_lossy(&ours)).replace(&path, "RDB file b"),
                 without_explanations(&theirs).replace(&path, "RDB file b")

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use support::content::{content, encoding_name};
 use support::stock::{dump_of, start_stock};
 
-fn folder() -> PathBuf {
+fn dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures")
 }
 
@@ -61,7 +61,7 @@ fn fixtures_have_the_expected_contents() {
     if is_updating() {
         make_stock_file();
     }
-    let mut files: Vec<_> = fs::read_dir(folder()).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let mut files: Vec<_> = fs::read_dir(dir()).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.retain(|path| path.extension().is_some_and(|extension| extension == "rdb"));
     assert!(files.len() >= 8, "{files:?}");
     for path in files {
@@ -81,7 +81,7 @@ fn values_from_damaged_files_are_errors_or_valid() {
     let files = ["redis-7.0", "encodings", "hash-zipmap", "list-quicklist", "hash-ziplist", "zset-ziplist"];
     let mut accepted = 0;
     for name in files {
-        let file = fs::read(folder().join(format!("{name}.rdb"))).unwrap();
+        let file = fs::read(dir().join(format!("{name}.rdb"))).unwrap();
         for seed in 0..1500u64 {
             let mut damaged = file.clone();
             for round in 0..=seed % 3 {
@@ -170,15 +170,15 @@ fn make_stock_file() {
     for line in lines {
         client.call_line(&line);
     }
-    fs::copy(server.folder.join("dump.rdb"), folder().join("redis-7.0.rdb")).unwrap();
+    fs::copy(server.dir.join("dump.rdb"), dir().join("redis-7.0.rdb")).unwrap();
 }
 
 /// Redis loads the files, and the DUMP of each key must have the same content as the entry that this crate has loaded.
 #[test]
 fn redis_loads_the_same_contents() {
     for name in ["encodings", "hash-ziplist", "hash-zipmap", "list-quicklist", "zset-ziplist", "redis-7.0"] {
-        let file = fs::read(folder().join(format!("{name}.rdb"))).unwrap();
-        let write_file = |folder: &Path| fs::write(folder.join("dump.rdb"), &file).unwrap();
+        let file = fs::read(dir().join(format!("{name}.rdb"))).unwrap();
+        let write_file = |dir: &Path| fs::write(dir.join("dump.rdb"), &file).unwrap();
         let Some((_server, mut client)) = start_stock(&[], write_file) else { return };
         let mut reader = Reader::new(&file[..], ReadOptions::default());
         let mut compared = 0;

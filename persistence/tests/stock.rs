@@ -6,7 +6,7 @@ extern crate balas_tests;
 mod support;
 
 use balas_persistence::rdb::*;
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::missing::tool;
 use balas_tests::resp::Value;
 use balas_tests::runner::main;
@@ -148,7 +148,7 @@ fn files_of_redis_are_loaded() {
         client.call(&command);
     }
     client.ok(&["SAVE"]);
-    let loaded = load_entries(&fs::read(server.folder.join("dump.rdb")).unwrap());
+    let loaded = load_entries(&fs::read(server.dir.join("dump.rdb")).unwrap());
     let (loaded, expected) = (contents(&loaded), our_entries());
     for (key, expected) in contents(&expected) {
         assert_eq!(loaded.get(&key), Some(&expected), "{}", key.escape_ascii());
@@ -158,7 +158,7 @@ fn files_of_redis_are_loaded() {
 
 #[test]
 fn redis_loads_our_files() {
-    let write_file = |folder: &Path| fs::write(folder.join("dump.rdb"), our_file()).unwrap();
+    let write_file = |dir: &Path| fs::write(dir.join("dump.rdb"), our_file()).unwrap();
     let Some((_server, mut client)) = start_stock(&[], write_file) else { return };
     for entry in our_entries() {
         use keyspace::table::Item;
@@ -229,8 +229,8 @@ fn without_times(reply: &Value) -> Vec<[&Value; 3]> {
 
 #[test]
 fn redis_check_rdb_accepts_our_files() {
-    let folder = TempFolder::new();
-    let path = folder.join("dump.rdb");
+    let dir = TempDir::new();
+    let path = dir.join("dump.rdb");
     fs::write(&path, our_file()).unwrap();
     let output = tool("redis-check-rdb").arg(&path).output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);

@@ -8,7 +8,7 @@ mod support;
 use balas_persistence::aof::*;
 use balas_persistence::rdb::*;
 use balas_persistence::storage::{Disk, Storage, StorageFile, TemporaryFile, write_atomically};
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::runner::main;
 use balas_tests::wait::{SOON, wait_until};
 use keyspace::{Entry, NewValue};
@@ -45,8 +45,8 @@ fn write_base(mut file: &mut dyn Write, entries: &[(&str, &str)]) -> io::Result<
 
 #[test]
 fn redis_continues_our_aof() {
-    let write_aof = |folder: &Path| {
-        let disk = Disk::new(folder);
+    let write_aof = |dir: &Path| {
+        let disk = Disk::new(dir);
         let mut aof = AofWriter::open(disk, AofNames::default(), Manifest::default(), Some(1000), |file| {
             write_base(file, &[("from-base", "1")])
         })
@@ -65,9 +65,9 @@ fn redis_continues_our_aof() {
     // The AOF that Redis has continued can be loaded.
     client.ok(&["SET", "from-stock", "4"]);
     let names = AofNames::default();
-    let found = plan(&Disk::new(&*server.folder), &names).unwrap();
+    let found = plan(&Disk::new(&*server.dir), &names).unwrap();
     assert_eq!(found.files.len(), 3);
-    assert_eq!(load_all(&Disk::new(&*server.folder), &found).last().unwrap(), "SET from-stock 4");
+    assert_eq!(load_all(&Disk::new(&*server.dir), &found).last().unwrap(), "SET from-stock 4");
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn the_aof_of_redis_is_loaded() {
     for line in ["MULTI", "SET b 2", "INCR b", "EXEC"] {
         client.call_line(line);
     }
-    let disk = Disk::new(&*server.folder);
+    let disk = Disk::new(&*server.dir);
     let found = plan(&disk, &AofNames::default()).unwrap();
     assert!(found.files[0].is_base && found.files.last().unwrap().is_last);
     let mut loaded = load_all(&disk, &found);
@@ -166,25 +166,25 @@ fn a_file_without_checksum_is_recognized() {
 
 #[test]
 fn files_are_replaced_atomically() {
-    let folder = TempFolder::new();
+    let dir = TempDir::new();
     let (name, temporary) = ("dump.rdb", "temp-1.rdb");
     let write = |bytes: &'static [u8]| move |file: &mut dyn Write| file.write_all(bytes);
-    write_atomically(&folder, name, temporary, write(b"one")).unwrap();
-    write_atomically(&folder, name, temporary, write(b"second")).unwrap();
+    write_atomically(&dir, name, temporary, write(b"one")).unwrap();
+    write_atomically(&dir, name, temporary, write(b"second")).unwrap();
     let failing = |file: &mut dyn Write| {
         file.write_all(b"third")?;
         Err(io::Error::other("no space"))
     };
-    let error = write_atomically(&folder, name, temporary, failing).unwrap_err();
+    let error = write_atomically(&dir, name, temporary, failing).unwrap_err();
     assert_eq!(error.to_string(), "no space");
-    assert_eq!(fs::read(folder.join(name)).unwrap(), b"second");
-    assert!(!folder.join(temporary).exists());
+    assert_eq!(fs::read(dir.join(name)).unwrap(), b"second");
+    assert!(!dir.join(temporary).exists());
 }
 
 #[test]
 fn a_file_is_not_replaced_if_the_claim_fails() {
-    let folder = TempFolder::new();
-    let (target, path) = (folder.join("dump.rdb"), folder.join("temp-1.rdb"));
+    let dir = TempDir::new();
+    let (target, path) = (dir.join("dump.rdb"), dir.join("temp-1.rdb"));
     fs::write(&target, "old").unwrap();
     let temporary = TemporaryFile::create(&path).unwrap();
     temporary.file().write_all(b"new").unwrap();
@@ -247,14 +247,14 @@ fn a_partly_written_command_is_removed() {
         fn remove(&self, name: &str) -> io::Result<()> {
             self.0.remove(name)
         }
-        fn list(&self, folder: &str) -> io::Result<Vec<String>> {
-            self.0.list(folder)
+        fn list(&self, dir: &str) -> io::Result<Vec<String>> {
+            self.0.list(dir)
         }
-        fn create_folder(&self, folder: &str) -> io::Result<()> {
-            self.0.create_folder(folder)
+        fn create_dir(&self, dir: &str) -> io::Result<()> {
+            self.0.create_dir(dir)
         }
-        fn sync_folder(&self, folder: &str) -> io::Result<()> {
-            self.0.sync_folder(folder)
+        fn sync_dir(&self, dir: &str) -> io::Result<()> {
+            self.0.sync_dir(dir)
         }
     }
     let memory = support::memory::Memory::new();

@@ -1,24 +1,24 @@
 //! Certificates for tests of TLS.
 
-use crate::folder::TempFolder;
+use crate::dir::TempDir;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use std::fs;
 
 /// An authority that signs certificates, and the folder with all files.
 pub struct Authority {
-    pub folder: TempFolder,
+    pub dir: TempDir,
     issuer: Issuer<'static, KeyPair>,
 }
 
 impl Authority {
     /// Creates an authority with the certificate `ca.crt`, and a certificate `node.crt` with its key `node.key`.
     pub fn new() -> Authority {
-        let (folder, key) = (TempFolder::new(), KeyPair::generate().expect("a key"));
-        let mut ca = named(&folder.file("ca"));
+        let (dir, key) = (TempDir::new(), KeyPair::generate().expect("a key"));
+        let mut ca = named(&dir.file("ca"));
         ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let certificate = ca.self_signed(&key).expect("a certificate");
-        fs::write(folder.join("ca.crt"), certificate.pem()).expect("a file");
-        let authority = Authority { folder, issuer: Issuer::new(ca, key) };
+        fs::write(dir.join("ca.crt"), certificate.pem()).expect("a file");
+        let authority = Authority { dir, issuer: Issuer::new(ca, key) };
         authority.issue("node", "node");
         authority
     }
@@ -46,13 +46,13 @@ impl Authority {
     fn sign(&self, name: &str, certificate: CertificateParams) {
         let key = KeyPair::generate().expect("a key");
         let certificate = certificate.signed_by(&key, &self.issuer).expect("a certificate");
-        fs::write(self.folder.join(format!("{name}.key")), key.serialize_pem()).expect("a file");
-        fs::write(self.folder.join(format!("{name}.crt")), certificate.pem()).expect("a file");
+        fs::write(self.dir.join(format!("{name}.key")), key.serialize_pem()).expect("a file");
+        fs::write(self.dir.join(format!("{name}.crt")), certificate.pem()).expect("a file");
     }
 
     /// The directives of a server that uses `node.crt` and trusts `ca.crt`.
     pub fn directives(&self) -> Vec<String> {
-        let line = |(directive, file)| format!("{directive} {}", self.folder.file(file));
+        let line = |(directive, file)| format!("{directive} {}", self.dir.file(file));
         [("tls-cert-file", "node.crt"), ("tls-key-file", "node.key"), ("tls-ca-cert-file", "ca.crt")]
             .map(line)
             .to_vec()
@@ -61,8 +61,8 @@ impl Authority {
     /// The options with which redis-cli connects as the owner of `NAME.crt`.
     pub fn cli_options(&self, name: &str) -> Vec<String> {
         let (certificate, key) =
-            (self.folder.file(&format!("{name}.crt")), self.folder.file(&format!("{name}.key")));
-        let ca = self.folder.file("ca.crt");
+            (self.dir.file(&format!("{name}.crt")), self.dir.file(&format!("{name}.key")));
+        let ca = self.dir.file("ca.crt");
         ["--tls", "--cacert", &ca, "--cert", &certificate, "--key", &key].map(str::to_owned).to_vec()
     }
 }

@@ -146,7 +146,7 @@ impl Cluster {
         wait_until("no node has just saved its configuration", SOON, || {
             self.running().all(|node| {
                 let saved =
-                    std::fs::metadata(node.folder.join("nodes.conf")).and_then(|file| file.modified());
+                    std::fs::metadata(node.dir.join("nodes.conf")).and_then(|file| file.modified());
                 saved.expect("nodes.conf").elapsed().is_ok_and(|age| age > Duration::from_secs(3))
             })
         });

@@ -1,6 +1,6 @@
 //! HAProxy in front of three servers.
 
-use crate::folder::TempFolder;
+use crate::dir::TempDir;
 use crate::ports::ReservedPort;
 use crate::process::Process;
 use crate::wait::{SOON, wait_until};
@@ -18,7 +18,7 @@ pub const USUAL: &str = "tests/compare/usual-haproxy.cfg";
 pub struct Haproxy {
     pub port: u16,
     pub process: Process,
-    _folder: TempFolder,
+    _dir: TempDir,
     _reserved: [ReservedPort; 2],
 }
 
@@ -34,8 +34,8 @@ impl Haproxy {
         servers: [(u16, u16); 3],
         other: Option<Ipv4Addr>,
     ) -> io::Result<Haproxy> {
-        let (reserved, folder) = ([(); 2].map(|()| ReservedPort::choose()), TempFolder::new());
-        let (port, log) = (reserved[0].port, folder.join("log"));
+        let (reserved, dir) = ([(); 2].map(|()| ReservedPort::choose()), TempDir::new());
+        let (port, log) = (reserved[0].port, dir.join("log"));
         let mut command = Command::new("haproxy");
         command.arg("-f").arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(config));
         let other = other.map(|ip| format!(",{ip}:{port}")).unwrap_or_default();
@@ -53,6 +53,6 @@ impl Haproxy {
         if process.status().is_some() {
             return Err(io::Error::other(std::fs::read_to_string(log)?));
         }
-        Ok(Haproxy { port, process, _folder: folder, _reserved: reserved })
+        Ok(Haproxy { port, process, _dir: dir, _reserved: reserved })
     }
 }

@@ -21,7 +21,7 @@ pub mod cluster;
 pub mod compare;
 pub mod dataset;
 pub mod differential;
-pub mod folder;
+pub mod dir;
 pub mod generate;
 pub mod haproxy;
 pub mod http;

@@ -32,8 +32,8 @@ pub(crate) fn is_quick() -> bool {
 /// Returns the path of an optional program, which can be a name in `PATH`.
 pub fn find(program: &Path) -> Option<PathBuf> {
     assert!(!is_quick(), "a test in tests/quick.txt must not need {}", program.display());
-    let folders = std::env::var_os("PATH")?;
-    std::env::split_paths(&folders).map(|folder| folder.join(program)).find(|path| path.is_file())
+    let dirs = std::env::var_os("PATH")?;
+    std::env::split_paths(&dirs).map(|dir| dir.join(program)).find(|path| path.is_file())
 }
 
 /// Returns a command for a program that the build does not need. Ends the test if it is missing.

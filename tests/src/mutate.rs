@@ -18,13 +18,13 @@ const SPECIAL: [u8; 24] = [
     0xEF, 0xF0, 0xF1, 0xF3, 0xF4, 0xFE, 0xFF,
 ];
 
-pub fn corpus_folder() -> PathBuf {
+pub fn corpus_dir() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("data/corpus")
 }
 
 /// The names and payloads of the corpus, without footers.
 pub fn corpus() -> Vec<(String, Vec<u8>)> {
-    let files = std::fs::read_dir(corpus_folder()).expect("tests/data/corpus exists");
+    let files = std::fs::read_dir(corpus_dir()).expect("tests/data/corpus exists");
     let mut found: Vec<(String, Vec<u8>)> = files
         .map(|file| {
             let file = file.expect("a file");

@@ -1,6 +1,6 @@
 //! Fills a server, disturbs it, shuts it down, and looks at its files.
 
-use crate::folder::TempFolder;
+use crate::dir::TempDir;
 use crate::server::Server;
 use crate::wait::{SOON, wait_until};
 use std::fs;
@@ -34,17 +34,17 @@ pub fn fill_with(server: &Server, keys: usize, value: &str) {
 }
 
 /// The names of files that are being written.
-pub fn temporary_files(folder: &Path) -> Vec<String> {
-    let files = fs::read_dir(folder).into_iter().flatten().flatten();
+pub fn temporary_files(dir: &Path) -> Vec<String> {
+    let files = fs::read_dir(dir).into_iter().flatten().flatten();
     let names = files.map(|file| file.file_name().to_string_lossy().into_owned());
     names.filter(|name| name.starts_with("temp-")).collect()
 }
 
-/// Compiles C code into a library in `folder`. Returns the shell command that lets its functions replace those of the C
+/// Compiles C code into a library in `dir`. Returns the shell command that lets its functions replace those of the C
 /// library, for [`Server::start_after`].
-pub fn preload(folder: &TempFolder, code: &str) -> String {
+pub fn preload(dir: &TempDir, code: &str) -> String {
     crate::missing::needs_linux("LD_PRELOAD");
-    let (source, library) = (folder.join("preload.c"), folder.join("preload.so"));
+    let (source, library) = (dir.join("preload.c"), dir.join("preload.so"));
     fs::write(&source, code).expect("a file");
     let mut compile = Command::new("cc");
     compile.args(["-shared", "-fPIC", "-o"]).arg(&library).arg(&source).arg("-ldl");

@@ -1,6 +1,6 @@
 //! The one place that starts and ends the servers of tests and benchmarks.
 
-use crate::folder::TempFolder;
+use crate::dir::TempDir;
 use crate::wait::{SOON, wait_until};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -26,8 +26,8 @@ impl Process {
     /// Runs a program that must end by itself, such as a server with a wrong configuration.
     #[track_caller]
     pub fn run(command: &mut Command, input: &str) -> Output {
-        let folder = TempFolder::new();
-        let [stdin, stdout, stderr] = ["stdin", "stdout", "stderr"].map(|name| folder.join(name));
+        let dir = TempDir::new();
+        let [stdin, stdout, stderr] = ["stdin", "stdout", "stderr"].map(|name| dir.join(name));
         let mut run = || {
             fs::write(&stdin, input)?;
             command.stdin(File::open(&stdin)?).stdout(File::create(&stdout)?).stderr(File::create(&stderr)?);

@@ -12,7 +12,7 @@
 //! use balas_tests::runner::main;
 //! ```
 
-use crate::folder::TempFolder;
+use crate::dir::TempDir;
 use crate::missing;
 use crate::wait::now;
 use clap::Parser;
@@ -108,9 +108,9 @@ fn keep_quick_tests(tests: &mut Vec<&Test>) {
 }
 
 fn run_in_child(test: &Test, options: &Options) -> Result<Completion, Failed> {
-    let folder = TempFolder::new();
-    let output_path = folder.join("output");
-    let missing_path = folder.join("missing");
+    let dir = TempDir::new();
+    let output_path = dir.join("output");
+    let missing_path = dir.join("missing");
     let mut command = Command::new(std::env::current_exe()?);
     command
         .args(["--in-process", test.name()])

@@ -8,7 +8,7 @@
 //! assert_eq!(server.ask(&["GET", "key"]), "value");
 //! ```
 
-use crate::folder::TempFolder;
+use crate::dir::TempDir;
 use crate::missing;
 use crate::process::Process;
 use crate::resp::{Client, Value};
@@ -119,7 +119,7 @@ pub struct Server {
     pub kind: Kind,
     pub port: u16,
     /// The working directory, with `redis.conf`, the data files, and the output in `log`.
-    pub folder: TempFolder,
+    pub dir: TempDir,
     /// Shell commands that run in the process before it becomes the server.
     preparations: String,
     /// `None` after the process has ended.
@@ -153,14 +153,14 @@ impl Server {
     pub fn new(kind: Kind, directives: &[&str]) -> Server {
         // The port stays reserved until the test ends, because the server's peers may keep connecting to it.
         let port = free_port();
-        let folder = TempFolder::new();
+        let dir = TempDir::new();
         let mut lines = directives.to_vec();
         if !lines.iter().any(|line| line.starts_with("save ")) {
             lines.push("save \"\"");
         }
-        let conf = format!("{}\nport {port}\ndir {}\n", lines.join("\n"), folder.display());
-        fs::write(folder.join("redis.conf"), conf).expect("redis.conf is written");
-        Server { kind, port, folder, preparations: String::new(), process: None }
+        let conf = format!("{}\nport {port}\ndir {}\n", lines.join("\n"), dir.display());
+        fs::write(dir.join("redis.conf"), conf).expect("redis.conf is written");
+        Server { kind, port, dir, preparations: String::new(), process: None }
     }
 
     /// Starts the process, and does not wait until it is ready.
@@ -176,10 +176,10 @@ impl Server {
         command
             .args(["-c", &format!("{}\nexec \"$0\" \"$@\"", self.preparations)])
             .arg(self.kind.program())
-            .arg(self.folder.join("redis.conf"))
+            .arg(self.dir.join("redis.conf"))
             .args(options.flat_map(|line| line.split(' ').map(str::to_owned).collect::<Vec<_>>()))
-            .current_dir(&self.folder);
-        self.process = Some(Process::with_log(&mut command, &self.folder.join("log")).expect("sh runs"));
+            .current_dir(&self.dir);
+        self.process = Some(Process::with_log(&mut command, &self.dir.join("log")).expect("sh runs"));
     }
 
     /// Waits until the server accepts connections and has loaded its dataset. It may require a password.
@@ -297,7 +297,7 @@ impl Server {
 
     /// The output of the process: its log, unless `logfile` is set.
     pub fn log(&self) -> String {
-        String::from_utf8_lossy(&fs::read(self.folder.join("log")).unwrap_or_default()).into_owned()
+        String::from_utf8_lossy(&fs::read(self.dir.join("log")).unwrap_or_default()).into_owned()
     }
 
     pub fn address(&self) -> String {

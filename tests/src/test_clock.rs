@@ -17,7 +17,7 @@ impl Server {
     pub fn advance_time(&self, by: Duration) {
         let [serial, offset_ms] = self.read_clock_file("clock.request");
         let request = format!("{} {}\n", serial + 1, offset_ms + by.as_millis());
-        fs::write(self.folder.join("clock.request"), request).expect("the request is written");
+        fs::write(self.dir.join("clock.request"), request).expect("the request is written");
         if self.is_running() {
             self.signal("USR2");
             wait_until("the clock has advanced", SOON, || {
@@ -28,7 +28,7 @@ impl Server {
 
     /// Returns the first numbers in a file, or zeros if the file is missing.
     fn read_clock_file<const N: usize>(&self, name: &str) -> [u128; N] {
-        let text = fs::read_to_string(self.folder.join(name)).unwrap_or_default();
+        let text = fs::read_to_string(self.dir.join(name)).unwrap_or_default();
         let mut numbers = text.split_whitespace().map(|word| word.parse().expect("a number"));
         std::array::from_fn(|_| numbers.next().unwrap_or(0))
     }

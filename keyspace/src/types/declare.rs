@@ -2,7 +2,7 @@
 
 /// Declares `Type`, `Object`, `Packing`, the conversions of `TypedValue`, and the macros `with_type!` and `with_value!`.
 macro_rules! value_types {
-    ($($variant:ident: $folder:ident::$value:ident $(, packed as $($packing:ident = $number:literal)|+)?;)+) => {
+    ($($variant:ident: $dir:ident::$value:ident $(, packed as $($packing:ident = $number:literal)|+)?;)+) => {
         /// The types of values.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         pub enum Type {
@@ -16,7 +16,7 @@ macro_rules! value_types {
         /// A value that is not a short string.
         #[derive(Clone, Debug)]
         pub enum Object {
-            $($variant(super::$folder::$value),)+
+            $($variant(super::$dir::$value),)+
         }
 
         /// The encoding of a small collection that is stored in its entry.
@@ -63,7 +63,7 @@ macro_rules! value_types {
             }
         }
 
-        $(impl TypedValue for super::$folder::$value {
+        $(impl TypedValue for super::$dir::$value {
             const TYPE: Type = Type::$variant;
 
             fn from_object(object: &Object) -> Option<&Self> {
@@ -89,7 +89,7 @@ macro_rules! value_types {
             ($of:expr, $alias:ident => $body:expr) => {
                 match $of {
                     $($crate::Type::$variant => {
-                        type $alias = $crate::types::$folder::$value;
+                        type $alias = $crate::types::$dir::$value;
                         $body
                     })+
                 }

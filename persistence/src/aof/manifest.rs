@@ -16,7 +16,7 @@ const MAX_LINE_BYTES: usize = 1024;
 /// The names of the AOF's files, which depend on `appenddirname` and `appendfilename`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AofNames {
-    pub folder: String,
+    pub dir: String,
     pub file: String,
     /// New bases are RDB files. Otherwise they contain commands.
     pub rdb_base: bool,
@@ -24,14 +24,14 @@ pub struct AofNames {
 
 impl Default for AofNames {
     fn default() -> Self {
-        AofNames { folder: "appendonlydir".to_owned(), file: "appendonly.aof".to_owned(), rdb_base: true }
+        AofNames { dir: "appendonlydir".to_owned(), file: "appendonly.aof".to_owned(), rdb_base: true }
     }
 }
 
 impl AofNames {
     /// Returns the path of an AOF file, relative to the data directory.
     pub fn path(&self, name: &str) -> String {
-        format!("{}/{name}", self.folder)
+        format!("{}/{name}", self.dir)
     }
 
     pub fn manifest(&self) -> String {

@@ -68,7 +68,7 @@ pub fn plan(storage: &impl Storage, names: &AofNames) -> Result<LoadPlan, PlanEr
     let mut manifest = match read_manifest(storage, names)? {
         Some(manifest) => manifest,
         None => {
-            unlisted = storage.list(&names.folder)?;
+            unlisted = storage.list(&names.dir)?;
             unlisted.retain(|name| names.number_of(name).is_some());
             Manifest::after(unlisted.iter().filter_map(|name| names.number_of(name)).max().unwrap_or(0))
         }
@@ -91,7 +91,7 @@ pub fn plan(storage: &impl Storage, names: &AofNames) -> Result<LoadPlan, PlanEr
         later_files_are_empty &= file.size_bytes == 0;
     }
     let temporary = format!("temp-{}", names.file);
-    let mut leftovers = storage.list(&names.folder)?;
+    let mut leftovers = storage.list(&names.dir)?;
     leftovers.retain(|name| name.starts_with(&temporary));
     Ok(LoadPlan { manifest, files, leftovers, unlisted, was_upgraded })
 }
@@ -122,12 +122,12 @@ fn upgrade(storage: &impl Storage, names: &AofNames, manifest: &mut Manifest) ->
     if !manifest.is_empty() && !is_half_done {
         return Ok(false);
     }
-    storage.create_folder(&names.folder)?;
-    storage.sync_folder("")?;
+    storage.create_dir(&names.dir)?;
+    storage.sync_dir("")?;
     save_manifest(storage, names, &old)?;
     storage.rename(&names.file, &inside)?;
-    storage.sync_folder(&names.folder)?;
-    storage.sync_folder("")?;
+    storage.sync_dir(&names.dir)?;
+    storage.sync_dir("")?;
     *manifest = old;
     Ok(true)
 }

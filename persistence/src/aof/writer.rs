@@ -113,8 +113,8 @@ impl<S: Storage> AofWriter<S> {
         start_offset: Option<u64>,
         write_base: impl FnOnce(&mut S::File) -> io::Result<()>,
     ) -> io::Result<Self> {
-        storage.create_folder(&names.folder)?;
-        storage.sync_folder("")?;
+        storage.create_dir(&names.dir)?;
+        storage.sync_dir("")?;
         if manifest.is_empty() {
             let temporary = names.path(&names.temporary_base());
             let mut base = storage.create(&temporary)?;
@@ -155,8 +155,8 @@ impl<S: Storage> AofWriter<S> {
     /// Creates an AOF while the server runs. Writes go to a temporary increment until the first rewrite has created a
     /// base.
     pub fn open_waiting(storage: S, names: AofNames, manifest: Manifest) -> io::Result<Self> {
-        storage.create_folder(&names.folder)?;
-        storage.sync_folder("")?;
+        storage.create_dir(&names.dir)?;
+        storage.sync_dir("")?;
         let file = storage.create(&names.path(&names.temporary_incr()))?;
         Ok(AofWriter {
             storage,
@@ -387,7 +387,7 @@ pub(super) fn save_manifest(storage: &impl Storage, names: &AofNames, manifest: 
     file.write_all(manifest.format().as_bytes())?;
     file.sync()?;
     // The listed files must be durable before the manifest is.
-    storage.sync_folder(&names.folder)?;
+    storage.sync_dir(&names.dir)?;
     storage.rename(&temporary, &names.path(&names.manifest()))?;
-    storage.sync_folder(&names.folder)
+    storage.sync_dir(&names.dir)
 }

@@ -140,9 +140,9 @@ impl Check<'_> {
                 return Err(CheckError::Failed);
             }
         };
-        let in_same_folder = |name: &str| -> PathBuf { path.parent().unwrap_or(Path::new(".")).join(name) };
+        let in_same_dir = |name: &str| -> PathBuf { path.parent().unwrap_or(Path::new(".")).join(name) };
         if let Some(base) = &manifest.base {
-            let file = in_same_folder(&base.name);
+            let file = in_same_dir(&base.name);
             let is_rdb = self.check_start(&file, is_rdb)?;
             let format = if is_rdb { "RDB" } else { "RESP" };
             writeln!(self.out, "Start to check BASE AOF ({format} format).")?;
@@ -154,7 +154,7 @@ impl Check<'_> {
         }
         for (index, incr) in manifest.incrs.iter().enumerate() {
             let is_last = index + 1 == manifest.incrs.len();
-            let outcome = self.file(&incr.name, &in_same_folder(&incr.name), is_last, false)?;
+            let outcome = self.file(&incr.name, &in_same_dir(&incr.name), is_last, false)?;
             self.conclude(outcome, &incr.name, "INCR AOF")?;
         }
         writeln!(self.out, "All AOF files and manifest are valid")?;

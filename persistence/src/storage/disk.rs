@@ -72,8 +72,8 @@ impl Storage for Disk {
         fs::remove_file(self.path(name))
     }
 
-    fn list(&self, folder: &str) -> io::Result<Vec<String>> {
-        let entries = match fs::read_dir(self.path(folder)) {
+    fn list(&self, dir: &str) -> io::Result<Vec<String>> {
+        let entries = match fs::read_dir(self.path(dir)) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
             entries => entries?,
         };
@@ -91,15 +91,15 @@ impl Storage for Disk {
         Ok(names)
     }
 
-    fn create_folder(&self, folder: &str) -> io::Result<()> {
-        match fs::create_dir(self.path(folder)) {
+    fn create_dir(&self, dir: &str) -> io::Result<()> {
+        match fs::create_dir(self.path(dir)) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
             result => result,
         }
     }
 
-    fn sync_folder(&self, folder: &str) -> io::Result<()> {
-        sync_folder(&self.path(folder)).inspect(count_sync)
+    fn sync_dir(&self, dir: &str) -> io::Result<()> {
+        sync_dir(&self.path(dir)).inspect(count_sync)
     }
 }
 
@@ -119,12 +119,12 @@ impl StorageFile for Arc<File> {
 }
 
 /// Returns the directory that contains a file.
-pub fn parent_folder(path: &Path) -> &Path {
-    path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
+pub fn parent_dir(path: &Path) -> &Path {
+    path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// Makes a directory's entries durable.
-pub fn sync_folder(path: &Path) -> io::Result<()> {
+pub fn sync_dir(path: &Path) -> io::Result<()> {
     match File::open(path)?.sync_all() {
         // Some file systems cannot sync directories.
         Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => Ok(()),

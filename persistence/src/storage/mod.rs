@@ -4,13 +4,13 @@
 //! File names are relative to the data directory, with at most one subdirectory: `appendonlydir/x.aof`.
 //!
 //! **Invariant:** a crash can undo every change that is not synced. [`StorageFile::sync`] syncs the bytes of a file,
-//! and [`Storage::sync_folder`] syncs a directory's entries: files that were created, renamed or removed.
+//! and [`Storage::sync_dir`] syncs a directory's entries: files that were created, renamed or removed.
 
 mod disk;
 mod replace;
 mod view;
 
-pub use disk::{Disk, finished_syncs, parent_folder, sync_folder};
+pub use disk::{Disk, finished_syncs, parent_dir, sync_dir};
 pub use replace::{TemporaryFile, write_atomically};
 pub(crate) use view::grows_beyond;
 pub use view::{OverlayStorage, OverlayFile};
@@ -44,12 +44,12 @@ pub trait Storage: Send + Sync {
     fn remove(&self, name: &str) -> io::Result<()>;
 
     /// Returns the bare file names in a directory, or an empty list if it does not exist. `""` is the data directory.
-    fn list(&self, folder: &str) -> io::Result<Vec<String>>;
+    fn list(&self, dir: &str) -> io::Result<Vec<String>>;
 
     /// Creates a directory if it does not exist.
-    fn create_folder(&self, folder: &str) -> io::Result<()>;
+    fn create_dir(&self, dir: &str) -> io::Result<()>;
 
-    fn sync_folder(&self, folder: &str) -> io::Result<()>;
+    fn sync_dir(&self, dir: &str) -> io::Result<()>;
 }
 
 pub trait StorageFile: Write + Send + Sized {
@@ -64,6 +64,6 @@ pub trait StorageFile: Write + Send + Sized {
 }
 
 /// Returns the directory part of a name, or `""`.
-pub fn folder_of(name: &str) -> &str {
-    name.rsplit_once('/').map_or("", |(folder, _)| folder)
+pub fn dir_of(name: &str) -> &str {
+    name.rsplit_once('/').map_or("", |(dir, _)| dir)
 }

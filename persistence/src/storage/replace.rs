@@ -10,7 +10,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use super::{parent_folder, sync_folder};
+use super::{parent_dir, sync_dir};
 
 /// A file that will replace another in the same directory. It is deleted if dropped before the rename.
 pub struct TemporaryFile {
@@ -43,7 +43,7 @@ impl TemporaryFile {
     pub fn replace_if<G>(self, target: &Path, claim: impl FnOnce() -> io::Result<G>) -> io::Result<()> {
         self.file.sync_all()?;
         claim().and_then(|_claim| self.rename(target))?;
-        sync_folder(parent_folder(target))
+        sync_dir(parent_dir(target))
     }
 
     /// Renames the file without syncing, for a caller that cannot wait for the disk. The caller must sync the file
@@ -84,15 +84,15 @@ impl Drop for TemporaryFile {
 ///
 /// Only its owner can open the new file, until `write` changes its permissions.
 pub fn write_atomically(
-    folder: &Path,
+    dir: &Path,
     name: impl AsRef<Path>,
     temporary: impl AsRef<Path>,
     write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> io::Result<()> {
-    let path = folder.join(temporary);
+    let path = dir.join(temporary);
     let _ = fs::remove_file(&path);
     let file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
     let mut temporary = TemporaryFile { path, file, is_renamed: false };
     write(&mut temporary)?;
-    temporary.replace(&folder.join(name))
+    temporary.replace(&dir.join(name))
 }

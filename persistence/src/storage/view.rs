@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use super::{Disk, Storage, StorageFile, folder_of};
+use super::{Disk, Storage, StorageFile, dir_of};
 
 /// An in-memory overlay on a directory that a running server may be using. Changes never reach the disk.
 ///
@@ -132,9 +132,9 @@ impl Storage for OverlayStorage {
         Ok(())
     }
 
-    fn list(&self, folder: &str) -> io::Result<Vec<String>> {
-        let mut names = self.disk.list(folder)?;
-        for (path, contents) in lock(&self.files).iter().filter(|(path, _)| folder_of(path) == folder) {
+    fn list(&self, dir: &str) -> io::Result<Vec<String>> {
+        let mut names = self.disk.list(dir)?;
+        for (path, contents) in lock(&self.files).iter().filter(|(path, _)| dir_of(path) == dir) {
             let name = path.rsplit('/').next().unwrap_or(path);
             names.retain(|other| other != name);
             names.extend(contents.is_some().then(|| name.to_owned()));
@@ -143,11 +143,11 @@ impl Storage for OverlayStorage {
         Ok(names)
     }
 
-    fn create_folder(&self, _: &str) -> io::Result<()> {
+    fn create_dir(&self, _: &str) -> io::Result<()> {
         Ok(())
     }
 
-    fn sync_folder(&self, _: &str) -> io::Result<()> {
+    fn sync_dir(&self, _: &str) -> io::Result<()> {
         Ok(())
     }
 }
@@ -192,12 +192,12 @@ impl StorageFile for OverlayFile {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use balas_tests::folder::TempFolder;
+    use balas_tests::dir::TempDir;
 
     #[test]
     fn a_file_stays_as_it_was_found_and_the_folder_is_not_changed() {
-        let folder = TempFolder::new();
-        let (disk, view) = (Disk::new(&*folder), OverlayStorage::of(Disk::new(&*folder)));
+        let dir = TempDir::new();
+        let (disk, view) = (Disk::new(&*dir), OverlayStorage::of(Disk::new(&*dir)));
         let text = |mut file: Box<dyn Read + Send>| io::read_to_string(&mut file).unwrap();
         for name in ["grows", "goes", "stays"] {
             disk.create(name).unwrap().write_all(b"abc").unwrap();

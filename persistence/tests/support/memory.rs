@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Cursor, ErrorKind, Read, Write};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use balas_persistence::storage::{Storage, StorageFile, folder_of};
+use balas_persistence::storage::{Storage, StorageFile, dir_of};
 
 /// How much of the unsynced changes is lost in a crash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -58,10 +58,10 @@ enum NameChange {
 }
 
 impl NameChange {
-    fn folder(&self) -> &str {
+    fn dir(&self) -> &str {
         match self {
             NameChange::Set(name, _) | NameChange::Rename(_, name) | NameChange::Remove(name) => {
-                folder_of(name)
+                dir_of(name)
             }
         }
     }
@@ -225,22 +225,22 @@ impl Storage for Memory {
         Ok(())
     }
 
-    fn list(&self, folder: &str) -> io::Result<Vec<String>> {
+    fn list(&self, dir: &str) -> io::Result<Vec<String>> {
         let state = self.begin_operation()?;
-        let in_folder = state.names.keys().filter(|name| folder_of(name) == folder);
-        Ok(in_folder.map(|name| name.rsplit('/').next().unwrap_or_default().to_owned()).collect())
+        let in_dir = state.names.keys().filter(|name| dir_of(name) == dir);
+        Ok(in_dir.map(|name| name.rsplit('/').next().unwrap_or_default().to_owned()).collect())
     }
 
     /// Does nothing, because a folder is only a part of the names of its files.
-    fn create_folder(&self, _folder: &str) -> io::Result<()> {
+    fn create_dir(&self, _dir: &str) -> io::Result<()> {
         self.begin_operation().map(drop)
     }
 
     /// Makes all changes up to the last one in this folder durable, also those in other folders. The journal of a file
     /// system has this effect, too.
-    fn sync_folder(&self, folder: &str) -> io::Result<()> {
+    fn sync_dir(&self, dir: &str) -> io::Result<()> {
         let mut state = self.begin_operation()?;
-        let last = state.unsynced_changes.iter().rposition(|change| change.folder() == folder);
+        let last = state.unsynced_changes.iter().rposition(|change| change.dir() == dir);
         let synced: Vec<_> = state.unsynced_changes.drain(..last.map_or(0, |last| last + 1)).collect();
         synced.iter().for_each(|change| change.apply(&mut state.durable_names));
         Ok(())

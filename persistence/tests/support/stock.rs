@@ -10,7 +10,7 @@ pub(crate) fn start_stock(directives: &[&str], prepare: impl FnOnce(&Path)) -> O
         return None;
     }
     let mut server = Server::new(Kind::Stock, directives);
-    prepare(&server.folder);
+    prepare(&server.dir);
     server.restart();
     let client = server.client();
     Some((server, client))

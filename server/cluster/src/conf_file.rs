@@ -16,7 +16,7 @@ use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use os::log;
 use parking_lot::Mutex;
-use persistence::storage::{TemporaryFile, parent_folder, sync_folder};
+use persistence::storage::{TemporaryFile, parent_dir, sync_dir};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::MetadataExt;
@@ -99,7 +99,7 @@ impl ConfFile {
             let _ = fs::remove_file(fallback);
         }
         drop(held);
-        sync_folder(parent_folder(&self.path)).map_err(failed("Could not sync cluster config file dir"))?;
+        sync_dir(parent_dir(&self.path)).map_err(failed("Could not sync cluster config file dir"))?;
         *synced = draft.serial;
         Ok(())
     }
@@ -204,8 +204,8 @@ mod tests {
 
     #[test]
     fn the_file_stays_locked_after_each_save() {
-        let folder = tempfile::tempdir().unwrap();
-        let open = || ConfFile::open(folder.path(), "nodes.conf", false);
+        let dir = tempfile::tempdir().unwrap();
+        let open = || ConfFile::open(dir.path(), "nodes.conf", false);
         let (held, bytes) = open().unwrap();
         assert!(bytes.is_empty());
         for (serial, text) in [(1, "one"), (3, "three"), (2, "two")] {
@@ -215,7 +215,7 @@ mod tests {
         }
         drop(held);
         assert_eq!(open().unwrap().1, b"three", "the newest");
-        assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 1, "no temporary files are left");
+        assert_eq!(std::fs::read_dir(&dir).unwrap().count(), 1, "no temporary files are left");
     }
 
     #[test]
@@ -230,8 +230,8 @@ mod tests {
         for (lost_bytes, is_overtaken, left) in
             [(0, false, 4), (0, true, 4), (2, false, 1), (text(4).len(), true, 3)]
         {
-            let folder = tempfile::tempdir().unwrap();
-            let open = || ConfFile::open(folder.path(), "nodes.conf", false).unwrap();
+            let dir = tempfile::tempdir().unwrap();
+            let open = || ConfFile::open(dir.path(), "nodes.conf", false).unwrap();
             let (held, _) = open();
             held.save(&draft(1)).unwrap();
             held.write(&draft(2)).unwrap();
@@ -245,14 +245,14 @@ mod tests {
             let (held, bytes) = open();
             assert_eq!(bytes, text(left).as_bytes());
             held.save(&draft(1)).unwrap();
-            assert_eq!(fs::read_dir(&folder).unwrap().count(), 1);
+            assert_eq!(fs::read_dir(&dir).unwrap().count(), 1);
         }
     }
 
     #[test]
     fn a_failed_save_leaves_no_temporary_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let (held, _) = ConfFile::open(folder.path(), "nodes.conf", false).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let (held, _) = ConfFile::open(dir.path(), "nodes.conf", false).unwrap();
         // A file cannot replace a folder, so the save fails.
         std::fs::remove_file(&held.path).unwrap();
         std::fs::create_dir(&held.path).unwrap();
@@ -260,6 +260,6 @@ mod tests {
             .save(&ConfDraft { serial: 1, text: "text".to_owned(), set_changes: 0 })
             .expect_err("the rename must fail");
         assert_eq!(error.to_string(), "Could not rename tmp cluster config file: Is a directory");
-        assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 1);
+        assert_eq!(std::fs::read_dir(&dir).unwrap().count(), 1);
     }
 }

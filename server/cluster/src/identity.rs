@@ -19,7 +19,7 @@ use base16ct::lower::encode_string as hex;
 use cluster_bus::NodeId;
 use config::text_file::{self, Syntax};
 use parking_lot::Mutex;
-use persistence::storage::{parent_folder, write_atomically};
+use persistence::storage::{parent_dir, write_atomically};
 use sha2::{Digest, Sha256};
 use snow::{Builder, HandshakeState, StatelessTransportState};
 use std::collections::BTreeMap;
@@ -134,10 +134,10 @@ impl Identities {
             let own = format!("private {}\npublic {}\n", hex(&keys.private), hex(&keys.public));
             own + &others.collect::<String>()
         };
-        let folder = parent_folder(&self.path);
+        let dir = parent_dir(&self.path);
         let name = self.path.file_name().expect("the name of a file").to_string_lossy();
         let temporary = format!("{name}.tmp-{}", std::process::id());
-        let saved = write_atomically(folder, &*name, &temporary, |file| file.write_all(text.as_bytes()));
+        let saved = write_atomically(dir, &*name, &temporary, |file| file.write_all(text.as_bytes()));
         saved
             .inspect(|_| self.keys.lock().has_file = true)
             .inspect_err(|_| self.keys.lock().is_changed = true)
@@ -312,8 +312,8 @@ mod tests {
     use super::*;
     use tempfile::TempDir;
 
-    fn node_in(folder: &TempDir, name: &str) -> Identities {
-        Identities::open(&folder.path().join(name)).expect("the folder exists")
+    fn node_in(dir: &TempDir, name: &str) -> Identities {
+        Identities::open(&dir.path().join(name)).expect("the folder exists")
     }
 
     type Outcome = Result<AuthenticatedPeer, HandshakeError>;
@@ -339,8 +339,8 @@ mod tests {
 
     #[test]
     fn both_nodes_learn_the_id_of_the_other_one() {
-        let folder = TempDir::new().expect("a new folder");
-        let (a, b) = (node_in(&folder, "a"), node_in(&folder, "b"));
+        let dir = TempDir::new().expect("a new folder");
+        let (a, b) = (node_in(&dir, "a"), node_in(&dir, "b"));
         let (at_a, at_b) = shake((&a, a.own_id(), "s"), (&b, b.own_id(), "s"));
         let (at_a, at_b) = (at_a.expect("the same secret"), at_b.expect("the same secret"));
         assert_eq!((at_a.node, at_b.node), (b.own_id(), a.own_id()));
@@ -358,8 +358,8 @@ mod tests {
 
     #[test]
     fn a_node_with_another_secret_is_refused() {
-        let folder = TempDir::new().expect("a new folder");
-        let (a, b) = (node_in(&folder, "a"), node_in(&folder, "b"));
+        let dir = TempDir::new().expect("a new folder");
+        let (a, b) = (node_in(&dir, "a"), node_in(&dir, "b"));
         let (at_a, at_b) = shake((&a, a.own_id(), "right"), (&b, b.own_id(), "wrong"));
         assert!(matches!(at_b, Err(HandshakeError::Noise(_))));
         assert!(at_a.is_err());
@@ -368,8 +368,8 @@ mod tests {
     /// One compromised node knows the secret, but cannot speak for others.
     #[test]
     fn a_member_cannot_claim_the_id_of_another_one() {
-        let folder = TempDir::new().expect("a new folder");
-        let (a, b, attacker) = (node_in(&folder, "a"), node_in(&folder, "b"), node_in(&folder, "attacker"));
+        let dir = TempDir::new().expect("a new folder");
+        let (a, b, attacker) = (node_in(&dir, "a"), node_in(&dir, "b"), node_in(&dir, "attacker"));
         let old_id = NodeId::random(&mut fastrand::Rng::with_seed(1));
         // `b` has met a node with a key, and one whose ID is older than its key.
         for id in [a.own_id(), old_id] {
@@ -381,7 +381,7 @@ mod tests {
         }
         // `b` still knows the keys after a restart.
         b.save_changes().expect("the folder exists");
-        let b = node_in(&folder, "b");
+        let b = node_in(&dir, "b");
         assert!(shake((&attacker, old_id, "s"), (&b, b.own_id(), "s")).1.is_err());
         b.forget(&old_id);
         assert!(shake((&attacker, old_id, "s"), (&b, b.own_id(), "s")).1.is_ok());
@@ -389,17 +389,17 @@ mod tests {
 
     #[test]
     fn damaged_files_are_refused() {
-        let folder = TempDir::new().expect("a new folder");
-        let node = node_in(&folder, "a");
+        let dir = TempDir::new().expect("a new folder");
+        let node = node_in(&dir, "a");
         let key = node.keys.lock().public;
         node.check(node.own_id(), &key).expect("its own key");
         node.save_changes().expect("the folder exists");
-        let path = folder.path().join("a.keys");
+        let path = dir.path().join("a.keys");
         let text = std::fs::read_to_string(&path).expect("it was saved");
         assert!(parse(&text).is_some());
         for end in [0, 10, text.len() - 2] {
             std::fs::write(&path, &text[..end]).expect("the folder exists");
-            assert!(Identities::open(&folder.path().join("a")).is_err(), "cut off at {end}");
+            assert!(Identities::open(&dir.path().join("a")).is_err(), "cut off at {end}");
         }
     }
 }

@@ -73,8 +73,8 @@ impl Container {
             let mut lines = memberships.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
             lines.find(|(controllers, _)| is_wanted(controllers)).map(|(_, path)| path)
         };
-        let in_v1 = |path| folders(path, mounts, |kind, options| kind == "cgroup" && has_memory(options));
-        let in_v2 = |path| folders(path, mounts, |kind, _| kind == "cgroup2");
+        let in_v1 = |path| dirs(path, mounts, |kind, options| kind == "cgroup" && has_memory(options));
+        let in_v2 = |path| dirs(path, mounts, |kind, _| kind == "cgroup2");
         // If both versions are mounted, the controller is in version 1.
         let (version, groups) = match group(&has_memory) {
             Some(path) => (&V1, in_v1(path).unwrap_or_default()),
@@ -87,19 +87,19 @@ impl Container {
     /// limit as the machine's memory. Returns `None` on a temporary error, such as running out of file descriptors.
     pub fn limited_groups(&self) -> Option<Vec<Group>> {
         let mut limited = Vec::new();
-        for (depth, folder) in self.groups.iter().enumerate() {
+        for (depth, dir) in self.groups.iter().enumerate() {
             let own_limit = self.version.limit_files.iter().try_fold(u64::MAX, |smallest, name| {
-                Some(smallest.min(read_file(folder, name)?.trim().parse().unwrap_or(u64::MAX)))
+                Some(smallest.min(read_file(dir, name)?.trim().parse().unwrap_or(u64::MAX)))
             })?;
             let inherited = self.version.inherited_limit.filter(|_| depth == 0);
             if own_limit > self.machine_bytes && inherited.is_none() {
                 continue;
             }
-            let stat = read_file(folder, "memory.stat")?;
+            let stat = read_file(dir, "memory.stat")?;
             let limit_bytes =
                 inherited.and_then(|name| stat_field(&stat, name)).unwrap_or(u64::MAX).min(own_limit);
             if limit_bytes <= self.machine_bytes {
-                let number = |name| Some(read_file(folder, name)?.trim().parse::<u64>().unwrap_or(0));
+                let number = |name| Some(read_file(dir, name)?.trim().parse::<u64>().unwrap_or(0));
                 let usage = number(self.version.usage_file)?
                     .saturating_sub(self.version.kernel_file.map_or(Some(0), number)?);
                 let caches = self.version.reclaimable.iter().filter_map(|name| stat_field(&stat, name));
@@ -113,7 +113,7 @@ impl Container {
 
     /// Whether the process can see how much memory one of its groups uses.
     pub fn has_memory_controller(&self) -> bool {
-        let is_readable = |folder: &PathBuf| read_to_string(folder.join(self.version.usage_file)).is_ok();
+        let is_readable = |dir: &PathBuf| read_to_string(dir.join(self.version.usage_file)).is_ok();
         self.groups.iter().any(is_readable)
     }
 
@@ -130,9 +130,9 @@ impl Container {
 }
 
 /// Reads a cgroup file. A missing or forbidden file reads as empty, for example if the group has no memory controller.
-fn read_file(folder: &Path, name: &str) -> Option<String> {
+fn read_file(dir: &Path, name: &str) -> Option<String> {
     use std::io::ErrorKind::{NotFound, PermissionDenied};
-    match read_to_string(folder.join(name)) {
+    match read_to_string(dir.join(name)) {
         Err(error) if matches!(error.kind(), NotFound | PermissionDenied) => Some(String::new()),
         result => result.ok(),
     }
@@ -144,7 +144,7 @@ fn stat_field(stat: &str, name: &str) -> Option<u64> {
 
 /// Returns the directories of a cgroup and its ancestors. Uses the last mount that contains the group, and whose type
 /// and options satisfy `fits`.
-fn folders(group: &str, mounts: &str, fits: impl Fn(&str, &str) -> bool) -> Option<Vec<PathBuf>> {
+fn dirs(group: &str, mounts: &str, fits: impl Fn(&str, &str) -> bool) -> Option<Vec<PathBuf>> {
     mounts.lines().rev().find_map(|line| {
         let (place, system) = line.split_once(" - ")?;
         let mut place = place.split(' ').skip(3).map(unescape);
@@ -187,13 +187,13 @@ mod tests {
 
     /// Returns the limits and the occupied memory that a process finds. `root` is the group that is mounted.
     fn groups(memberships: &str, root: &str, system: &str, files: &[(&str, &str)]) -> Vec<(u64, u64)> {
-        let folder = tempfile::Builder::new().prefix("control groups").tempdir().unwrap();
+        let dir = tempfile::Builder::new().prefix("control groups").tempdir().unwrap();
         for (name, text) in files {
-            let path = folder.path().join(name);
+            let path = dir.path().join(name);
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, text).unwrap();
         }
-        let mount_point = folder.path().to_str().unwrap().replace(' ', "\\040");
+        let mount_point = dir.path().to_str().unwrap().replace(' ', "\\040");
         let mounts = format!(
             "22 1 8:1 / / rw - ext4 /dev/sda1 rw\n35 22 0:30 {root} {mount_point} ro,nosuid shared:9 - {system}\n\
              36 22 0:31 / /nowhere rw - cgroup cgroup rw,cpu\n"

@@ -821,7 +821,7 @@ table! {
     /// The PEM file with the CA certificates used to verify clients and other nodes.
     Param::text("tls-ca-cert-file", "").rereads_files().on_change(&[ReloadTls]) => .tls.options.ca_file;
     /// Like `tls-ca-cert-file`, but a directory of such files.
-    Param::text("tls-ca-cert-dir", "").rereads_files().on_change(&[ReloadTls]) => .tls.options.ca_folder;
+    Param::text("tls-ca-cert-dir", "").rereads_files().on_change(&[ReloadTls]) => .tls.options.ca_dir;
     /// The allowed TLS versions, for example `"TLSv1.2 TLSv1.3"`. Balas supports only
     /// [modern versions](../tasks/tls.md#supported-protocols-and-cipher-suites).
     Param::text("tls-protocols", "").on_change(&[ReloadTls]).differs() => .tls.options.protocols;

@@ -4,7 +4,7 @@ use crate::bytes::{bytes_of, quoted, text_of};
 use crate::text_file::{self, Syntax};
 use crate::value::Layout;
 use crate::{PARAMS, Value, Values, io_threads, row_of};
-use persistence::storage::{parent_folder, write_atomically};
+use persistence::storage::{parent_dir, write_atomically};
 use protocol::request::split_quoted;
 use std::collections::HashSet;
 use std::fs::Permissions;
@@ -36,13 +36,13 @@ const PRIVATE: u32 = 0o600;
 pub fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?;
     let temporary = format!(".{}.{}.tmp", name.to_string_lossy(), std::process::id());
-    let folder = parent_folder(path);
+    let dir = parent_dir(path);
     let permissions = match std::fs::metadata(path) {
         Ok(old) => old.permissions(),
         Err(_) => Permissions::from_mode(PRIVATE),
     };
-    write_atomically(folder, name, &temporary, |file| {
-        std::fs::set_permissions(folder.join(&temporary), permissions)?;
+    write_atomically(dir, name, &temporary, |file| {
+        std::fs::set_permissions(dir.join(&temporary), permissions)?;
         file.write_all(bytes)
     })
 }
@@ -157,11 +157,11 @@ mod tests {
 
     #[test]
     fn a_failed_replacement_leaves_no_temporary_file() {
-        let folder = std::env::temp_dir().join(format!("balas-replace-{}", std::process::id()));
+        let dir = std::env::temp_dir().join(format!("balas-replace-{}", std::process::id()));
         // A file cannot replace a folder.
-        std::fs::create_dir_all(folder.join("users.acl")).unwrap();
-        assert!(replace_file(&folder.join("users.acl"), b"user default").is_err());
-        assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 1);
-        std::fs::remove_dir_all(folder).unwrap();
+        std::fs::create_dir_all(dir.join("users.acl")).unwrap();
+        assert!(replace_file(&dir.join("users.acl"), b"user default").is_err());
+        assert_eq!(std::fs::read_dir(&dir).unwrap().count(), 1);
+        std::fs::remove_dir_all(dir).unwrap();
     }
 }

@@ -95,7 +95,7 @@ pub struct Aof {
 
 pub fn aof_names(settings: &Settings) -> AofNames {
     AofNames {
-        folder: settings.appenddirname.clone(),
+        dir: settings.appenddirname.clone(),
         file: settings.appendfilename.clone(),
         rdb_base: settings.aof_use_rdb_preamble,
     }

@@ -14,7 +14,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 #[derive(Default)]
-pub struct FolderDialect {
+pub struct DirDialect {
     found: OnceLock<Dialect>,
     /// The newer dialect in which the last file had to be written.
     exceeded_by: Mutex<Option<Dialect>>,
@@ -24,7 +24,7 @@ pub struct FolderDialect {
     needs_json_marks: AtomicBool,
 }
 
-impl FolderDialect {
+impl DirDialect {
     /// Records which server wrote a file or a master's snapshot. Only the first call has an effect.
     pub(crate) fn note_producer(&self, dialect: Dialect) {
         self.found.get_or_init(|| dialect);

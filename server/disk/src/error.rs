@@ -30,7 +30,7 @@ pub enum LoadError {
     #[error("Fatal error: can't open the RDB file {path} for reading: {}", strerror(source))]
     Dump { path: String, source: io::Error },
     #[error("Can't open or create append-only dir {name}: {}", strerror(source))]
-    AofFolder { name: String, source: io::Error },
+    AofDir { name: String, source: io::Error },
     #[error("Can't open the append only file: {0}")]
     AofStart(io::Error),
     #[error("Can't restore the data files that were set aside: {0}")]

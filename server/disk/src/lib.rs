@@ -28,7 +28,7 @@ pub use snapshot::{
 };
 
 use config::Config;
-use dialect::FolderDialect;
+use dialect::DirDialect;
 use error::EntryError;
 use persistence::rdb::LoadedEntry;
 use scripting::Scripts;

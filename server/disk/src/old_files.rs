@@ -12,7 +12,7 @@ use crate::{Disk, aof_names};
 use config::Settings;
 use os::{clock, log};
 use parking_lot::Mutex;
-use persistence::storage::sync_folder;
+use persistence::storage::sync_dir;
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
@@ -149,7 +149,7 @@ fn set_aside(settings: &Settings, retention: FileRetention) -> io::Result<Option
     }
     number_newest(settings)?;
     fs::rename(&temporary, &newest)?;
-    sync_folder(&settings.dir).map(|()| Some(newest))
+    sync_dir(&settings.dir).map(|()| Some(newest))
 }
 
 /// Gives the newest set a number, which frees its name.
@@ -164,16 +164,16 @@ fn number_newest(settings: &Settings) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the paths of the RDB file and of the files of the AOF, relative to `folder`.
-fn data_files(settings: &Settings, folder: &Path) -> io::Result<Vec<PathBuf>> {
+/// Returns the paths of the RDB file and of the files of the AOF, relative to `dir`.
+fn data_files(settings: &Settings, dir: &Path) -> io::Result<Vec<PathBuf>> {
     let mut names = vec![PathBuf::from(&settings.dbfilename)];
     let aof = aof_names(settings);
     if settings.appendonly {
         // An AOF of Redis 6 is a single file.
         names.push(PathBuf::from(&aof.file));
     }
-    if settings.appendonly && folder.join(&aof.folder).exists() {
-        for entry in fs::read_dir(folder.join(&aof.folder))? {
+    if settings.appendonly && dir.join(&aof.dir).exists() {
+        for entry in fs::read_dir(dir.join(&aof.dir))? {
             let name = entry?.file_name();
             // Servers can share the directory.
             if name
@@ -181,11 +181,11 @@ fn data_files(settings: &Settings, folder: &Path) -> io::Result<Vec<PathBuf>> {
                 .strip_prefix(aof.file.as_bytes())
                 .is_some_and(|rest| matches!(rest, [] | [b'.', ..]))
             {
-                names.push(Path::new(&aof.folder).join(name));
+                names.push(Path::new(&aof.dir).join(name));
             }
         }
     }
-    names.retain(|name| folder.join(name).is_file());
+    names.retain(|name| dir.join(name).is_file());
     Ok(names)
 }
 
@@ -227,11 +227,11 @@ fn link_all(names: &[PathBuf], from: &Path, to: &Path) -> io::Result<()> {
     for name in names {
         let source = fs::canonicalize(from.join(name))?;
         let target = to.join(name);
-        let folder = target.parent().unwrap_or(to);
-        fs::create_dir_all(folder)?;
+        let dir = target.parent().unwrap_or(to);
+        fs::create_dir_all(dir)?;
         fs::hard_link(&source, &target)
             .or_else(|_| fs::copy(&source, &target).and_then(|_| File::open(&target)?.sync_all()))?;
-        sync_folder(folder)?;
+        sync_dir(dir)?;
     }
     Ok(())
 }
@@ -274,7 +274,7 @@ fn remove_set(settings: &Settings, set: &Path) -> io::Result<()> {
     remove(if fs::rename(set, &temporary).is_ok() { &temporary } else { set })
 }
 
-fn remove(folder: &Path) -> io::Result<()> {
-    fs::remove_dir_all(folder)
+fn remove(dir: &Path) -> io::Result<()> {
+    fs::remove_dir_all(dir)
         .or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }

@@ -1,6 +1,6 @@
 //! The state of saves: the last results, and whether writes fail because of them.
 
-use crate::{Disk, FolderDialect};
+use crate::{Disk, DirDialect};
 use config::{AppendFsync, Settings, strerror};
 use os::{clock, log};
 use parking_lot::Mutex;
@@ -33,7 +33,7 @@ pub struct SaveState {
     pub(crate) loaded_expired: AtomicU64,
     pub(crate) saves: AtomicU64,
     pub(crate) loading: LoadProgress,
-    pub(crate) dialect: FolderDialect,
+    pub(crate) dialect: DirDialect,
     last_try_ms: AtomicI64,
     /// The replication ID and offset of the RDB file that this process loaded at startup or last wrote.
     dump_point: Mutex<Option<Term>>,
@@ -73,7 +73,7 @@ impl SaveState {
     reader!(atomic loaded_expired: u64);
     reader!(atomic saves: u64);
     reader!(loading: &LoadProgress);
-    reader!(dialect: &FolderDialect);
+    reader!(dialect: &DirDialect);
 
     pub(crate) fn new(now_ms: i64) -> SaveState {
         SaveState {

@@ -34,19 +34,19 @@ pub fn is_executable(path: &str) -> bool {
 /// Checks that this process could write or create `path`, without touching it. A read-only mount only logs a warning,
 /// because configuration checks often run with one on purpose.
 pub fn check_writable(path: &Path) -> io::Result<()> {
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let verdict = match path.metadata() {
         Ok(found) if found.is_dir() => Err(Errno::EISDIR),
         Ok(_) => access(path, AccessFlags::W_OK),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            access(folder, AccessFlags::W_OK | AccessFlags::X_OK)
+            access(dir, AccessFlags::W_OK | AccessFlags::X_OK)
         }
         Err(error) => return Err(error),
     };
     if verdict == Err(Errno::EROFS) {
         log::warning(&format!(
             "WARNING: {} is mounted read-only, but the server must write there at startup.",
-            folder.display()
+            dir.display()
         ));
         return Ok(());
     }

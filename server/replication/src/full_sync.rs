@@ -397,7 +397,7 @@ impl Replication {
         let group = RefCell::new(group);
         let is_wanted = || self.is_full_sync_wanted();
         let mut changes = 0;
-        let mut suits_folder = false;
+        let mut suits_dir = false;
         // `take` calls `begin` first, and then `create` with the offset.
         let create = |offset| {
             self.announce(&mut group.borrow_mut(), offset);
@@ -409,13 +409,13 @@ impl Replication {
             changes = self.data.changes();
             let encoding = self.encoding_for(kind);
             let own = self.disk.saves().dialect().get(&settings);
-            suits_folder = own.reads(encoding.dialect) && own.backlens() == encoding.backlens;
+            suits_dir = own.reads(encoding.dialect) && own.backlens() == encoding.backlens;
             self.begin_snapshot(exclusive, &mut group.borrow_mut(), FeedState::WaitsForFile)
         };
         let written = self.disk.snapshots().take(&snapshot_format(kind), is_wanted, create, begin)?;
         let written = written.into_inner().map_err(io::IntoInnerError::into_error)?;
         let file = File::open(written.path())?;
-        if self.keeps_file() && !kind.functions_only && suits_folder {
+        if self.keeps_file() && !kind.functions_only && suits_dir {
             let kept =
                 written.replace_if(Path::new(&settings.dbfilename), || self.disk.snapshots().claim_files());
             self.disk.snapshots().note_background_save(&kept, changes);

@@ -21,7 +21,7 @@ use disk::{LoadError, RdbMetadata, StagedDataset};
 use os::{log, memory, random, supervised};
 use peers::Peer;
 use persistence::index_catalog::{Catalog, Kind};
-use persistence::storage::{TemporaryFile, sync_folder};
+use persistence::storage::{TemporaryFile, sync_dir};
 use scripting::LibrarySet;
 use session::Exclusive;
 use std::fs::File;
@@ -220,7 +220,7 @@ impl LinkAttempt<'_> {
             replication.disk.aof().resume(exclusive.proof());
         }
         drop(exclusive);
-        if let Some(Err(error)) = kept.map(|kept| kept.and_then(|_replaced| sync_folder(Path::new(".")))) {
+        if let Some(Err(error)) = kept.map(|kept| kept.and_then(|_replaced| sync_dir(Path::new(".")))) {
             log::warning(&format!(
                 "Failed trying to rename the temp DB into {} in MASTER <-> REPLICA synchronization: {}",
                 settings.dbfilename,

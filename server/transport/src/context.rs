@@ -44,7 +44,7 @@ pub struct TlsOptions {
     pub client_key_file: String,
     pub client_key_password: String,
     pub ca_file: String,
-    pub ca_folder: String,
+    pub ca_dir: String,
     pub client_auth: ClientAuth,
     /// `http-tls-auth-clients`: whether HTTP clients need a certificate. `None` defers to `client_auth`.
     pub http_client_auth: Option<ClientAuth>,
@@ -136,7 +136,7 @@ impl TlsContext {
     }
 
     /// Creates the configuration for a client-only program. A client certificate is optional. Without `ca_file` and
-    /// `ca_folder`, the system's trust store is used.
+    /// `ca_dir`, the system's trust store is used.
     pub fn for_client(options: &TlsOptions, check: ServerCheck) -> Result<Arc<ClientConfig>, TlsError> {
         let is_insecure = check == ServerCheck::Nothing;
         let mut warnings = Vec::new();
@@ -172,12 +172,12 @@ impl TlsOptions {
     }
 
     fn names_trusted(&self) -> bool {
-        !self.ca_file.is_empty() || !self.ca_folder.is_empty()
+        !self.ca_file.is_empty() || !self.ca_dir.is_empty()
     }
 
     /// Returns change-detection metadata for all configured files. If it changes, the files must be reloaded.
     pub fn file_stamps(&self) -> Vec<Option<FileStamp>> {
-        let TlsOptions { cert_file, key_file, client_cert_file, client_key_file, ca_file, ca_folder, .. } =
+        let TlsOptions { cert_file, key_file, client_cert_file, client_key_file, ca_file, ca_dir, .. } =
             self;
         let files = [
             cert_file,
@@ -188,7 +188,7 @@ impl TlsOptions {
             &self.alt_cert_file,
             &self.alt_key_file,
         ];
-        files.into_iter().map(FileStamp::of).chain(FileStamp::of_folder(ca_folder)).collect()
+        files.into_iter().map(FileStamp::of).chain(FileStamp::of_dir(ca_dir)).collect()
     }
 }
 
@@ -200,8 +200,8 @@ fn trusted_certificates(
     if !options.ca_file.is_empty() {
         trusted.extend(files::certificates("tls-ca-cert-file", &options.ca_file)?);
     }
-    if !options.ca_folder.is_empty() {
-        trusted.extend(files::certificates_in("tls-ca-cert-dir", &options.ca_folder, warnings));
+    if !options.ca_dir.is_empty() {
+        trusted.extend(files::certificates_in("tls-ca-cert-dir", &options.ca_dir, warnings));
     }
     let is_root = |certificate: &Certificate| {
         let is_trusted_for = |purpose| certificate.stored_trust(purpose) == Some(true);

@@ -51,8 +51,8 @@ pub(crate) fn certificates_in(
     files.iter().flat_map(read).flatten().collect()
 }
 
-fn hashed_files(folder: &str) -> io::Result<Vec<PathBuf>> {
-    let entries = fs::read_dir(folder)?.flatten();
+fn hashed_files(dir: &str) -> io::Result<Vec<PathBuf>> {
+    let entries = fs::read_dir(dir)?.flatten();
     let hashed = entries.filter(|entry| is_hash_name(&entry.file_name().to_string_lossy()));
     let mut files: Vec<PathBuf> = hashed.map(|entry| entry.path()).collect();
     files.sort();
@@ -112,7 +112,7 @@ impl FileStamp {
     }
 
     /// Returns the stamps of the files that [`certificates_in`] reads.
-    pub(crate) fn of_folder(path: &str) -> impl Iterator<Item = Option<FileStamp>> {
+    pub(crate) fn of_dir(path: &str) -> impl Iterator<Item = Option<FileStamp>> {
         hashed_files(path).unwrap_or_default().into_iter().map(FileStamp::of)
     }
 }

@@ -14,7 +14,7 @@
 #[path = "../src/values.rs"]
 pub mod values;
 
-use balas_tests::mutate::{Mutator, corpus, corpus_folder, with_footer};
+use balas_tests::mutate::{Mutator, corpus, corpus_dir, with_footer};
 use balas_tests::server::{Kind, Server};
 use keyspace::intset::Intset;
 use keyspace::listpack::Listpack;
@@ -191,8 +191,8 @@ fn damaged_lzf_data_is_refused_or_has_the_stated_length() {
 
 #[test]
 fn damaged_rdb_files_are_refused_or_usable() {
-    let folder = corpus_folder().join("../../../persistence/tests/fixtures");
-    let files = std::fs::read_dir(folder).expect("the fixtures of persistence");
+    let dir = corpus_dir().join("../../../persistence/tests/fixtures");
+    let files = std::fs::read_dir(dir).expect("the fixtures of persistence");
     let mut corpus: Vec<_> = files.map(|file| file.expect("a file").path()).collect();
     corpus.retain(|path| path.extension().is_some_and(|extension| extension == "rdb"));
     corpus.sort();
@@ -295,6 +295,6 @@ fn write_the_corpus() {
     for name in names {
         let dump = client.call(&["DUMP", name]);
         let payload = dump.bytes().unwrap_or_else(|| panic!("no DUMP of {name}"));
-        std::fs::write(corpus_folder().join(name), payload).expect("a file in tests/data/corpus");
+        std::fs::write(corpus_dir().join(name), payload).expect("a file in tests/data/corpus");
     }
 }

@@ -3,14 +3,14 @@
 use balas_fuzz::{
     aggregate, aof, bloom, bus, compression, config, document, http, lua, rdb, resp, search, x509,
 };
-use balas_tests::mutate::{Mutator, corpus_folder};
+use balas_tests::mutate::{Mutator, corpus_dir};
 
 #[test]
 fn the_fuzz_targets_accept_the_files_of_earlier_releases() {
-    let (mut paths, mut files) = (vec![corpus_folder().join("../../old_releases")], 0);
+    let (mut paths, mut files) = (vec![corpus_dir().join("../../old_releases")], 0);
     while let Some(path) = paths.pop() {
-        if let Ok(folder) = std::fs::read_dir(&path) {
-            paths.extend(folder.map(|entry| entry.expect("an entry").path()));
+        if let Ok(dir) = std::fs::read_dir(&path) {
+            paths.extend(dir.map(|entry| entry.expect("an entry").path()));
             continue;
         }
         println!("{}", path.display());
@@ -24,7 +24,7 @@ fn the_fuzz_targets_accept_the_files_of_earlier_releases() {
 }
 
 fn seeds(target: &str) -> Vec<Vec<u8>> {
-    let files = std::fs::read_dir(corpus_folder().join("../../fuzz/seeds").join(target)).expect("a folder");
+    let files = std::fs::read_dir(corpus_dir().join("../../fuzz/seeds").join(target)).expect("a folder");
     let mut seeds: Vec<_> =
         files.map(|file| std::fs::read(file.expect("an entry").path()).expect("a file")).collect();
     seeds.sort();

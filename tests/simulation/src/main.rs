@@ -118,7 +118,7 @@ impl Options {
 
     /// The folder for the files of all runs. Simulated disks are in memory: this is faster, and the number of an inode is
     /// not used again there.
-    fn folder(&self) -> PathBuf {
+    fn dir(&self) -> PathBuf {
         let parent = if self.real.is_empty() { "/dev/shm".into() } else { std::env::temp_dir() };
         parent.join(format!("balas-simulation-{:07}", std::process::id()))
     }
@@ -157,12 +157,12 @@ fn main() -> ExitCode {
         Some(seed) => shrink(&options, seed),
         None => run_seeds(&options),
     };
-    let _ = std::fs::remove_dir_all(options.folder());
+    let _ = std::fs::remove_dir_all(options.dir());
     if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn remove_files(options: &Options, seed: u64) {
-    let _ = std::fs::remove_dir_all(options.folder().join(seed.to_string()));
+    let _ = std::fs::remove_dir_all(options.dir().join(seed.to_string()));
 }
 
 /// Runs the seeds that the options ask for. Returns whether all have passed.
@@ -256,7 +256,7 @@ const LONGEST_RUN_SECONDS: u32 = 600;
 
 /// Starts a run in a process of its own.
 fn start(options: &Options, plan: &Plan, detail: Detail, processor: usize) -> i32 {
-    let folder = options.folder().join(plan.seed.to_string());
+    let dir = options.dir().join(plan.seed.to_string());
     if let Some(process) = real::fork().expect("memory for another process") {
         return process;
     }
@@ -264,20 +264,20 @@ fn start(options: &Options, plan: &Plan, detail: Detail, processor: usize) -> i3
     std::panic::set_hook(Box::new(|panic| report::violation(&panic.to_string())));
     if options.real.is_empty() {
         real::stay_on_processor(processor);
-        simulate(plan, detail, &folder);
+        simulate(plan, detail, &dir);
     } else {
-        run_real_processes(plan, detail, &folder, &options.real);
+        run_real_processes(plan, detail, &dir, &options.real);
     }
     report::pass()
 }
 
-fn simulate(plan: &Plan, detail: Detail, folder: &Path) {
+fn simulate(plan: &Plan, detail: Detail, dir: &Path) {
     let mut kernel = Kernel::new(plan.seed, plan.tuning);
     kernel.add_process(report::CLIENTS_IP);
     kernel::begin(kernel);
     report::begin(detail);
-    run(plan, folder, |node, folder| {
-        Box::new(SimulatedHost { ip: hosts::ip(node).into(), folder: folder.to_owned() })
+    run(plan, dir, |node, dir| {
+        Box::new(SimulatedHost { ip: hosts::ip(node).into(), dir: dir.to_owned() })
     });
     // These figures differ if a seed does not give the same order of events twice.
     report::note(&kernel::now(|kernel, _| {
@@ -285,19 +285,19 @@ fn simulate(plan: &Plan, detail: Detail, folder: &Path) {
     }));
 }
 
-fn run_real_processes(plan: &Plan, detail: Detail, folder: &Path, programs: &[PathBuf]) {
+fn run_real_processes(plan: &Plan, detail: Detail, dir: &Path, programs: &[PathBuf]) {
     namespace::isolate_run();
     report::begin(detail);
-    run(plan, folder, |node, _| {
+    run(plan, dir, |node, _| {
         let program = &programs[(plan.seed as usize + node) % programs.len()];
         Box::new(NamespaceHost::new(hosts::ip(node), program.clone()))
     });
 }
 
 /// Starts the servers, runs the plan, and checks all rules.
-fn run(plan: &Plan, folder: &Path, new_host: impl Fn(usize, &Path) -> Box<dyn hosts::Host>) {
+fn run(plan: &Plan, dir: &Path, new_host: impl Fn(usize, &Path) -> Box<dyn hosts::Host>) {
     report::note(&plan.to_string());
-    let servers = Servers::new(plan, folder, new_host);
+    let servers = Servers::new(plan, dir, new_host);
     if plan.promise == Promise::SurvivesOperators {
         return operators::run(plan, &servers);
     }

@@ -87,12 +87,12 @@ impl Operator<'_, '_> {
         self.check_kept_files();
     }
 
-    fn folder(&self, node: usize) -> PathBuf {
-        self.shard.servers.folder(node).to_owned()
+    fn dir(&self, node: usize) -> PathBuf {
+        self.shard.servers.dir(node).to_owned()
     }
 
-    fn snapshot_folder(&self, node: usize) -> PathBuf {
-        self.folder(node).with_extension("snapshot")
+    fn snapshot_dir(&self, node: usize) -> PathBuf {
+        self.dir(node).with_extension("snapshot")
     }
 
     fn start(&mut self, node: usize) {
@@ -104,7 +104,7 @@ impl Operator<'_, '_> {
     fn note_loaded(&mut self, node: usize, has_new_dump: bool) {
         self.loaded.remove(&node);
         if self.shard.starts_as_master(node) && (self.shard.persists() || has_new_dump) {
-            self.loaded.insert(node, files::keys_in(&self.folder(node)));
+            self.loaded.insert(node, files::keys_in(&self.dir(node)));
         }
     }
 
@@ -114,7 +114,7 @@ impl Operator<'_, '_> {
             if keys.is_empty() || !self.shard.is_running(node) || self.shard.is_master(node) {
                 continue;
             }
-            let sets = files::old_sets(&self.folder(node));
+            let sets = files::old_sets(&self.dir(node));
             if !sets.iter().any(|set| files::keys_in(set).is_superset(&keys))
                 || report::find_in_logs(BACKUP_MARK).is_none()
             {
@@ -140,9 +140,9 @@ impl Operator<'_, '_> {
         let keys = self.shard.new_keys();
         // As in Redis, an AOF has priority. That of a shard that has never had a key does not count.
         if !self.is_blank {
-            files::remove_aof(&self.folder(node));
+            files::remove_aof(&self.dir(node));
         }
-        files::write_dump(&self.folder(node), &keys, has_offset);
+        files::write_dump(&self.dir(node), &keys, has_offset);
         keys
     }
 
@@ -160,7 +160,7 @@ impl Operator<'_, '_> {
         );
         replicas.iter().chain([&master]).for_each(|node| self.shard.stop(*node, Cause::Shutdown));
         if empties_directory {
-            files::empty(&self.folder(master), &["nodes."]);
+            files::empty(&self.dir(master), &["nodes."]);
         }
         if load.fails_first {
             self.fail_to_load(master);
@@ -183,7 +183,7 @@ impl Operator<'_, '_> {
     fn empty(&mut self, node: usize, cause: Cause, ms: u64) {
         let (_, before) = self.shard.heal("the shard is not ready");
         self.shard.stop(node, cause);
-        files::empty(&self.folder(node), &["nodes."]);
+        files::empty(&self.dir(node), &["nodes."]);
         sleep(Duration::from_millis(ms));
         self.start(node);
         let (_, found) = self.shard.heal("the shard does not serve after a directory was emptied");
@@ -196,7 +196,7 @@ impl Operator<'_, '_> {
             if self.shard.persists() && !self.shard.has_aof() {
                 wait_for("a node does not save", || self.shard.servers.call(node, &["SAVE"]));
             }
-            files::copy(&self.folder(node), &self.snapshot_folder(node));
+            files::copy(&self.dir(node), &self.snapshot_dir(node));
         }
     }
 
@@ -215,7 +215,7 @@ impl Operator<'_, '_> {
         nodes.sort_by_key(|node| *node == master);
         nodes.iter().for_each(|node| self.shard.stop(*node, Cause::Shutdown));
         let rolled_back = Vec::from_iter(nodes.iter().copied().filter(|node| bits & 1 << node != 0));
-        rolled_back.iter().for_each(|node| files::copy(&self.snapshot_folder(*node), &self.folder(*node)));
+        rolled_back.iter().for_each(|node| files::copy(&self.snapshot_dir(*node), &self.dir(*node)));
         let mut rng = Rng::with_seed(order);
         rng.shuffle(&mut nodes);
         for &node in &nodes {
@@ -233,7 +233,7 @@ impl Operator<'_, '_> {
     fn clone_directory(&mut self, original: usize) {
         let (spare, shard) = (self.shard.voters.end, &mut self.shard);
         let (master, _) = shard.heal("the shard is not ready");
-        files::copy(shard.servers.folder(original), shard.servers.folder(spare));
+        files::copy(shard.servers.dir(original), shard.servers.dir(spare));
         shard.write_first_configuration(spare);
         shard.start(spare);
         let ip = shard.servers.address(spare).ip().to_string();
@@ -312,7 +312,7 @@ impl Operator<'_, '_> {
 
     fn bring_back(&mut self) {
         let sets = |node: &usize| {
-            files::old_sets(&self.folder(*node)).into_iter().map(|set| (*node, set)).collect::<Vec<_>>()
+            files::old_sets(&self.dir(*node)).into_iter().map(|set| (*node, set)).collect::<Vec<_>>()
         };
         let sets =
             self.shard.nodes.iter().flat_map(sets).map(|(node, set)| (node, files::keys_in(&set), set));
@@ -361,8 +361,8 @@ impl Operator<'_, '_> {
                     let node = self.shard.node(node);
                     self.shard.stop(node, Cause::Shutdown);
                     match step {
-                        Step::RollBack(_) => files::copy(&self.snapshot_folder(node), &self.folder(node)),
-                        Step::Empty(_) => files::empty(&self.folder(node), &["nodes."]),
+                        Step::RollBack(_) => files::copy(&self.snapshot_dir(node), &self.dir(node)),
+                        Step::Empty(_) => files::empty(&self.dir(node), &["nodes."]),
                         _ => drop(self.insert_dump(node, false)),
                     }
                     // The files of a replica with the configuration of a master mean that it was taken out of its group.
@@ -423,7 +423,7 @@ impl Operator<'_, '_> {
                 // A synchronous master shows no keys while it waits, and has taken no writes since its start.
                 _ if self.shard.is_in_doubt(winner) => {
                     let has_keys = !self.shard.servers.info(winner, "keyspace")?.text("db0").is_empty();
-                    Ok(if has_keys { files::keys_in(&self.folder(winner)) } else { Keys::new() })
+                    Ok(if has_keys { files::keys_in(&self.dir(winner)) } else { Keys::new() })
                 }
                 _ => self.shard.keys_of(winner),
             }

@@ -32,7 +32,7 @@ const COMMON_SETTINGS: [(&str, &str); 8] = [
 struct Server {
     host: Box<dyn Host>,
     ip: Mutex<Ipv4Addr>,
-    folder: PathBuf,
+    dir: PathBuf,
     args: Vec<String>,
     /// Held while the server restarts.
     restart: Mutex<()>,
@@ -46,18 +46,18 @@ impl Servers {
     /// Creates the hosts and the folders. `new_host` gets the number and the folder of each server.
     pub(crate) fn new(
         plan: &Plan,
-        folder: &Path,
+        dir: &Path,
         new_host: impl Fn(usize, &Path) -> Box<dyn Host>,
     ) -> Servers {
         let server = |(node, settings): (usize, &Settings)| {
-            let folder = folder.join(node.to_string());
-            std::fs::create_dir_all(&folder).expect("a folder for temporary files");
-            let mut args = vec!["--dir".to_owned(), folder.display().to_string()];
+            let dir = dir.join(node.to_string());
+            std::fs::create_dir_all(&dir).expect("a folder for temporary files");
+            let mut args = vec!["--dir".to_owned(), dir.display().to_string()];
             for (name, value) in COMMON_SETTINGS.into_iter().chain(settings.clone()) {
                 args.extend([format!("--{name}"), value.to_owned()]);
             }
-            let host = new_host(node, &folder);
-            Server { host, ip: hosts::ip(node).into(), folder, args, restart: Mutex::default() }
+            let host = new_host(node, &dir);
+            Server { host, ip: hosts::ip(node).into(), dir, args, restart: Mutex::default() }
         };
         Servers { servers: plan.servers.iter().enumerate().map(server).collect() }
     }
@@ -76,8 +76,8 @@ impl Servers {
             .start(&Vec::from_iter(first.chain(self.servers[node].args.iter().chain(more_args).cloned())));
     }
 
-    pub(crate) fn folder(&self, node: usize) -> &Path {
-        &self.servers[node].folder
+    pub(crate) fn dir(&self, node: usize) -> &Path {
+        &self.servers[node].dir
     }
 
     /// The numbers of the servers.
@@ -230,7 +230,7 @@ impl Servers {
 
     /// Removes files of a server that has ended.
     pub(crate) fn remove_files(&self, node: usize, lost: Lost) {
-        let entries = std::fs::read_dir(&self.servers[node].folder).expect("the folder of the server");
+        let entries = std::fs::read_dir(&self.servers[node].dir).expect("the folder of the server");
         let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
         paths.retain(|path| match lost {
             Lost::Nothing => false,

@@ -23,8 +23,8 @@ struct Exporter {
 }
 
 impl Exporter {
-    fn start(folder: &Path, options: &[&str]) -> Exporter {
-        let (port, log) = (free_port(), folder.join("exporter.log"));
+    fn start(dir: &Path, options: &[&str]) -> Exporter {
+        let (port, log) = (free_port(), dir.join("exporter.log"));
         let mut command = tool(PROGRAM);
         command
             .args(["-web.listen-address", &format!("127.0.0.1:{port}"), "-connection-timeout", "30s"])
@@ -240,7 +240,7 @@ fn the_exporter_reads_a_single_node() {
     let node = Server::start(Kind::Balas, &["appendonly yes", "maxmemory 1gb", "io-threads 2"]);
     let mut options = vec!["-check-single-keys", "db0={metrics}:list,db0={metrics}:text"];
     options.extend(["-check-single-streams", "db0={metrics}:stream"]);
-    let exporter = Exporter::start(&node.folder, &options);
+    let exporter = Exporter::start(&node.dir, &options);
     for argv in WRITES {
         assert!(!node.call(argv).is_error(), "{argv:?}");
     }
@@ -260,7 +260,7 @@ fn the_exporter_reads_every_node_of_a_cluster() {
     }
     // The replicas must have the keys too.
     assert_eq!(router.call("{metrics}", &["WAIT", "1", "30000"]).to_string(), "1");
-    let exporter = Exporter::start(&cluster.nodes[0].folder, &[]);
+    let exporter = Exporter::start(&cluster.nodes[0].dir, &[]);
     for (n, node) in cluster.nodes.iter().enumerate() {
         let metrics = exporter.scrape(node);
         assert_metrics_agree_with_info(node, &metrics);
@@ -292,7 +292,7 @@ fn a_sentinel_has_the_metrics_of_the_exporter_and_counts_failovers() {
     watcher.launch_with(&["sentinel", &format!("http-port {port}")]);
     watcher.wait_until_ready();
     assert_eq!(http::get(port, "/readyz").brief(), (200, "ok"));
-    let exporter = Exporter::start(&watcher.folder, &[]);
+    let exporter = Exporter::start(&watcher.dir, &[]);
     assert_same_as_exporter(&exporter, watcher, port);
 
     let of_master = |name: &str| {

@@ -2,7 +2,7 @@
 
 use balas_tests::certificates::Authority;
 use balas_tests::cluster::Cluster;
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::http::{self, open_port};
 use balas_tests::missing::tool;
 use balas_tests::process::Process;
@@ -27,31 +27,31 @@ const OF_EXPORTER_USERS: &str = "redis_up redis_uptime_in_seconds redis_connecte
 struct Prometheus {
     _process: Process,
     port: u16,
-    _folder: TempFolder,
+    _dir: TempDir,
 }
 
 impl Prometheus {
     /// Starts Prometheus with the shipped rules, whose alerts fire without a delay.
     fn start(targets: &[u16]) -> Prometheus {
-        let (folder, port) = (TempFolder::new(), free_port());
+        let (dir, port) = (TempDir::new(), free_port());
         let rules: Vec<&str> = RULES.lines().filter(|line| !line.trim_start().starts_with("for:")).collect();
-        fs::write(folder.join("rules.yml"), rules.join("\n")).unwrap();
+        fs::write(dir.join("rules.yml"), rules.join("\n")).unwrap();
         let targets: Vec<String> = targets.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         let config = serde_json::json!({
             "global": { "scrape_interval": "1s", "evaluation_interval": "500ms" },
             "rule_files": ["rules.yml"],
             "scrape_configs": [{ "job_name": "cache", "static_configs": [{ "targets": targets }] }],
         });
-        fs::write(folder.join("prometheus.yml"), config.to_string()).unwrap();
+        fs::write(dir.join("prometheus.yml"), config.to_string()).unwrap();
         let mut command = tool("prometheus");
         command
             .args(["--config.file=prometheus.yml", "--storage.tsdb.path=data", "--log.level=error"])
             .arg(format!("--web.listen-address=127.0.0.1:{port}"))
-            .current_dir(&folder);
+            .current_dir(&dir);
         Prometheus {
             _process: Process::start(&mut command).expect("Prometheus starts"),
             port,
-            _folder: folder,
+            _dir: dir,
         }
     }
 
@@ -94,9 +94,9 @@ fn metrics_in(text: &str) -> BTreeSet<&str> {
 
 /// Checks metrics with promtool. It may object only to the style of names, and only to those of redis_exporter.
 fn assert_promtool_accepts(port: u16) {
-    let folder = TempFolder::new();
-    fs::write(folder.join("metrics"), http::get(port, "/metrics").body).unwrap();
-    let metrics = File::open(folder.join("metrics")).unwrap();
+    let dir = TempDir::new();
+    fs::write(dir.join("metrics"), http::get(port, "/metrics").body).unwrap();
+    let metrics = File::open(dir.join("metrics")).unwrap();
     let output = tool("promtool").args(["check", "metrics"]).stdin(metrics).output().unwrap();
     for remark in String::from_utf8_lossy(&output.stderr).lines() {
         let is_style =

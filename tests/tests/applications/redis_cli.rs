@@ -172,13 +172,13 @@ fn redis_cli_rdb_copies_the_dataset_without_a_file_on_the_server() {
         // Without save points, a file for replicas would be deleted after the sync. This one is never reached.
         let node = Server::start_for_replication(kind, &["save 3600 1000000"]);
         node.ok(&["SET", "key", "value"]);
-        let copy = node.folder.join("copy.rdb");
+        let copy = node.dir.join("copy.rdb");
         let (port, path) = (node.port.to_string(), copy.display().to_string());
         let output = redis_cli(&["-p", &port, "--rdb", &path]);
         let bytes = std::fs::read(&copy).expect("a copy");
         let has_value = bytes.windows(5).any(|part| part == b"value");
         assert!(bytes.starts_with(b"REDIS00") && has_value, "{kind:?}: {output}");
-        let files = std::fs::read_dir(&node.folder).expect("the folder").flatten();
+        let files = std::fs::read_dir(&node.dir).expect("the folder").flatten();
         let names = files.map(|file| file.file_name().to_string_lossy().into_owned());
         let rdb_files: Vec<_> = names.filter(|name| name.ends_with("rdb")).collect();
         assert_eq!(rdb_files, ["copy.rdb"], "{kind:?}: the server has written no file");
@@ -186,8 +186,8 @@ fn redis_cli_rdb_copies_the_dataset_without_a_file_on_the_server() {
 
         node.ok(&["CONFIG", "SET", "repl-diskless-sync", "no"]);
         redis_cli(&["-p", &port, "--rdb", &path]);
-        assert!(node.folder.join("dump.rdb").exists(), "{kind:?}: without diskless sync there is a file");
-        let functions = node.folder.join("functions.rdb").display().to_string();
+        assert!(node.dir.join("dump.rdb").exists(), "{kind:?}: without diskless sync there is a file");
+        let functions = node.dir.join("functions.rdb").display().to_string();
         redis_cli(&["-p", &port, "--functions-rdb", &functions]);
         let bytes = std::fs::read(functions).expect("a copy");
         assert!(!bytes.windows(5).any(|part| part == b"value"), "{kind:?}");
@@ -208,14 +208,14 @@ fn redis_cli_replica_shows_the_writes() {
         let mut child = tool("redis-cli")
             .args(["-p", &node.port.to_string(), "--replica"])
             .stdin(Stdio::null())
-            .stdout(std::fs::File::create(node.folder.join("output")).expect("a file"))
+            .stdout(std::fs::File::create(node.dir.join("output")).expect("a file"))
             .stderr(Stdio::null())
             .spawn()
             .expect("redis-cli is installed");
         wait_until("redis-cli is online as a replica", SOON, || node.info("slave0").contains("state=online"));
         node.ok(&["SET", "written-key", "1"]);
         wait_until("redis-cli shows the write", SOON, || {
-            std::fs::read_to_string(node.folder.join("output")).is_ok_and(|text| text.contains("written-key"))
+            std::fs::read_to_string(node.dir.join("output")).is_ok_and(|text| text.contains("written-key"))
         });
         let _ = child.kill();
         let _ = child.wait();

@@ -132,7 +132,7 @@ fn a_target_that_cannot_save_takes_the_slots_or_evicts_nothing() {
     write(source, "{06S}", 300, &[]);
     write(target, "{a}", 1000, &[]);
     limit(target, 1_000_000, "allkeys-lru");
-    std::fs::create_dir(target.folder.join("folder")).unwrap();
+    std::fs::create_dir(target.dir.join("folder")).unwrap();
     target.ok(&["CONFIG", "SET", "dbfilename", "folder"]);
     wait_until("a save has failed", SOON, || {
         target.call(&["BGSAVE"]);

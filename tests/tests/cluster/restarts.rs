@@ -97,7 +97,7 @@ fn a_replica_takes_over_from_a_master_that_has_lost_its_data() {
     fill(&cluster, 10);
     cluster.nodes[3].pause();
     cluster.nodes[0].kill();
-    let _ = fs::remove_file(cluster.nodes[0].folder.join("dump.rdb"));
+    let _ = fs::remove_file(cluster.nodes[0].dir.join("dump.rdb"));
     cluster.nodes[0].restart();
     assert!(cluster.nodes[0].ask(&["GET", "{b}1"]).starts_with("-CLUSTERDOWN"));
     // Writes without keys are accepted meanwhile, and do not count against the replica.
@@ -133,7 +133,7 @@ fn a_master_that_returns_with_a_new_id_fails_and_is_replaced() {
     cluster.nodes[3].pause();
     cluster.nodes[0].kill();
     for file in ["nodes.conf", "nodes.conf.keys", "dump.rdb"] {
-        let _ = fs::remove_file(cluster.nodes[0].folder.join(file));
+        let _ = fs::remove_file(cluster.nodes[0].dir.join(file));
     }
     cluster.nodes[0].restart();
     wait_until("the old ID fails", SOON, || {
@@ -201,7 +201,7 @@ fn a_migration_survives_failovers_on_both_sides() {
 fn assert_heals_after_all_have_moved(mut cluster: Cluster) {
     cluster.nodes.iter_mut().for_each(Server::kill);
     for node in &mut cluster.nodes {
-        let path = node.folder.join("nodes.conf");
+        let path = node.dir.join("nodes.conf");
         fs::write(&path, fs::read_to_string(&path).unwrap().replace("127.0.0.1:", "127.0.0.9:")).unwrap();
         node.restart();
     }
@@ -216,7 +216,7 @@ fn nodes_find_each_other_by_host_names() {
     let cluster = cluster(4, &["cluster-announce-hostname localhost"]);
     wait_until("the names are saved", SOON, || {
         cluster.nodes.iter().all(|node| {
-            fs::read_to_string(node.folder.join("nodes.conf")).unwrap().matches("localhost").count() == 4
+            fs::read_to_string(node.dir.join("nodes.conf")).unwrap().matches("localhost").count() == 4
         })
     });
     assert_heals_after_all_have_moved(cluster);
@@ -269,7 +269,7 @@ fn a_master_that_loses_a_slot_while_it_loads_deletes_its_keys_and_does_not_impor
     cluster.nodes[0].launch_with(&["key-load-delay 1000000"]);
     let node = &cluster.nodes[0];
     wait_until("the node has heard of the new owner", SOON, || {
-        let conf = fs::read_to_string(node.folder.join("nodes.conf")).expect("nodes.conf");
+        let conf = fs::read_to_string(node.dir.join("nodes.conf")).expect("nodes.conf");
         conf.lines().any(|line| line.starts_with(&owner) && line.contains(&format!(" {SLOT} ")))
     });
     wait_until("the node answers", SOON, || node.try_call(&["PING"]).is_ok());
@@ -298,7 +298,7 @@ fn nodes_conf_has_each_change_when_it_is_confirmed() {
         ] {
             client.send_bytes(format!("CLUSTER {line}\r\nRESET\r\n").as_bytes());
             assert_eq!([(); 2].map(|()| client.receive().to_string()), ["OK", "RESET"], "{line}");
-            let file = fs::read_to_string(node.folder.join("nodes.conf")).unwrap();
+            let file = fs::read_to_string(node.dir.join("nodes.conf")).unwrap();
             assert_eq!(file.contains(text), is_there, "{mode}: {line}: {file}");
         }
     }
@@ -311,7 +311,7 @@ fn a_replica_that_was_reset_does_not_get_its_keys_back_in_a_restart() {
         fill(&cluster, 10);
         let node = &mut cluster.nodes[3];
         wait_until("it has saved", SOON, || node.ask_line("SAVE") == "OK");
-        let size = |node: &Server| fs::metadata(node.folder.join("dump.rdb")).unwrap().len();
+        let size = |node: &Server| fs::metadata(node.dir.join("dump.rdb")).unwrap().len();
         let full_size = size(node);
         node.ok(&["CLUSTER", "RESET"]);
         wait_until("it has saved again", SOON, || size(node) < full_size);

@@ -179,7 +179,7 @@ fn rdb_files_contain_the_expiration_of_fields() {
     let mut node = start(&[]);
     let before = fill(&mut node.client());
     node.ok(&["SAVE"]);
-    let file = std::fs::read(node.folder.join("dump.rdb")).expect("saved");
+    let file = std::fs::read(node.dir.join("dump.rdb")).expect("saved");
     assert!(file.starts_with(b"REDIS0012"));
     node.kill();
     node.restart();
@@ -188,7 +188,7 @@ fn rdb_files_contain_the_expiration_of_fields() {
     c.call_line("DEL small large");
     c.call_line("SET s 1");
     node.ok(&["SAVE"]);
-    let file = std::fs::read(node.folder.join("dump.rdb")).expect("saved");
+    let file = std::fs::read(node.dir.join("dump.rdb")).expect("saved");
     assert!(file.starts_with(b"REDIS0011"), "version 12 is used only if fields expire");
 }
 

@@ -18,7 +18,7 @@ fn set_threads(server: &Server, threads: i64) {
 
 fn rewritten_lines(server: &Server) -> Vec<String> {
     server.ok(&["CONFIG", "REWRITE"]);
-    let file = std::fs::read_to_string(server.folder.join("redis.conf")).expect("redis.conf exists");
+    let file = std::fs::read_to_string(server.dir.join("redis.conf")).expect("redis.conf exists");
     file.lines().filter(|line| line.starts_with("io-threads")).map(str::to_owned).collect()
 }
 

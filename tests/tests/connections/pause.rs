@@ -1,6 +1,6 @@
 //! CLIENT PAUSE.
 
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::node::{Node, Reply};
 use balas_tests::operate::preload;
 use balas_tests::server::{Kind, Server};
@@ -46,12 +46,12 @@ const CLOCK_AHEAD: &str = r#"
 
 #[test]
 fn a_change_of_the_wall_clock_does_not_end_a_pause() {
-    let folder = TempFolder::new();
-    let server = Server::start_after(&preload(&folder, CLOCK_AHEAD), Kind::Balas, &[]);
+    let dir = TempDir::new();
+    let server = Server::start_after(&preload(&dir, CLOCK_AHEAD), Kind::Balas, &[]);
     let seconds = || server.call(&["TIME"]).items()[0].to_string().parse::<u64>().expect("a time");
     let before = seconds();
     server.ok(&["CLIENT", "PAUSE", "3600000", "WRITE"]);
-    std::fs::write(server.folder.join("ahead"), "").expect("a file");
+    std::fs::write(server.dir.join("ahead"), "").expect("a file");
     assert!(seconds() >= before + 86400);
     let mut writer = server.client();
     writer.send(&["SET", "key", "value"]);

@@ -1,6 +1,6 @@
 //! The dashboard of `balas cluster up`.
 
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::http;
 use balas_tests::output::text;
 use balas_tests::server::{Kind, free_ports};
@@ -8,7 +8,7 @@ use std::net::TcpListener;
 use std::process::Command;
 
 /// Stops the cluster in its folder when it is dropped.
-struct LocalCluster(TempFolder);
+struct LocalCluster(TempDir);
 
 impl LocalCluster {
     fn run(&self, args: &[&str]) -> (Option<i32>, String) {
@@ -26,7 +26,7 @@ impl Drop for LocalCluster {
 
 #[test]
 fn a_taken_http_port_only_moves_the_dashboard() {
-    let (cluster, first) = (LocalCluster(TempFolder::new()), free_ports(3));
+    let (cluster, first) = (LocalCluster(TempDir::new()), free_ports(3));
     // If this fails, another socket has taken the port.
     let _usual = TcpListener::bind(("127.0.0.1", first + 20_000));
     let configured = TcpListener::bind("127.0.0.1:0").expect("a port");

@@ -90,7 +90,7 @@ fn the_values_of_the_newest_servers_are_kept_for_the_way_back() {
     let server = Server::start(Kind::Balas, &lines);
     assert!(!server.log().contains("no effect"), "{}", server.log());
     server.ok(&["CONFIG", "REWRITE"]);
-    let saved = fs::read_to_string(server.folder.join("redis.conf")).unwrap();
+    let saved = fs::read_to_string(server.dir.join("redis.conf")).unwrap();
     assert!(saved.starts_with(&lines.join("\n")), "{saved}");
     ["22", "lz4"].into_iter().for_each(|value| server.ok(&["CONFIG", "SET", "repl-compression", value]));
     assert!(server.log().contains("no effect in Balas: repl-compression."), "{}", server.log());
@@ -130,7 +130,7 @@ fn directives_of_modules_need_a_module() {
     let server =
         Server::start(Kind::Balas, &["search-timeout 5", "loadmodule search.so", "json.max-path-limit 9"]);
     server.ok(&["CONFIG", "REWRITE"]);
-    assert!(fs::read_to_string(server.folder.join("redis.conf")).unwrap().starts_with("search-timeout 5\n"));
+    assert!(fs::read_to_string(server.dir.join("redis.conf")).unwrap().starts_with("search-timeout 5\n"));
     let mut server = Server::new(Kind::Balas, &["tls.port 1"]);
     server.launch();
     assert_eq!(server.wait_for_exit(), Some(1));
@@ -169,7 +169,7 @@ fn the_unix_socket_gets_its_group_or_the_server_does_not_start() {
     };
     let server =
         Server::start(Kind::Balas, &["unixsocket socket", &format!("unixsocketgroup {}", id("-gn").trim())]);
-    assert_eq!(fs::metadata(server.folder.join("socket")).unwrap().gid().to_string(), id("-g").trim());
+    assert_eq!(fs::metadata(server.dir.join("socket")).unwrap().gid().to_string(), id("-g").trim());
     let mut server = Server::new(Kind::Balas, &["unixsocket socket", "unixsocketgroup no-such-group"]);
     server.launch();
     assert_eq!(server.wait_for_exit(), Some(1));
@@ -182,7 +182,7 @@ fn a_damaged_end_of_the_aof_is_removed_only_up_to_the_limit() {
     let mut server = Server::start(Kind::Balas, &["appendonly yes"]);
     server.ok(&["SET", "a", "1"]);
     server.terminate();
-    let path = server.folder.join("appendonlydir/appendonly.aof.1.incr.aof");
+    let path = server.dir.join("appendonlydir/appendonly.aof.1.incr.aof");
     fs::write(&path, [&fs::read(&path).unwrap(), DAMAGE].concat()).unwrap();
     server.launch_with(&[&format!("aof-load-corrupt-tail-max-size {}", DAMAGE.len() - 1)]);
     assert_eq!(server.wait_for_exit(), Some(1));
@@ -248,7 +248,7 @@ fn bgsave_cancel_leaves_no_file_and_no_error() {
     assert_eq!(server.ask_line("BGSAVE CANCEL"), "Background saving cancelled");
     wait_until("the save ends", SOON, || server.info("rdb_bgsave_in_progress") == "0");
     assert_eq!(server.info("rdb_last_bgsave_status"), "ok");
-    assert!(!server.folder.join("dump.rdb").exists());
+    assert!(!server.dir.join("dump.rdb").exists());
     server.ask_line("BGREWRITEAOF");
     assert_eq!(server.ask_line("BGSAVE SCHEDULE"), "Background saving scheduled");
     assert_eq!(server.ask_line("BGSAVE CANCEL"), "Scheduled background saving cancelled");
@@ -278,7 +278,7 @@ fn the_nodes_file_and_the_messages_of_valkey_9_2_are_accepted() {
          {peer} 127.0.0.1:{port}@{port},,replica-priority=7,later=x master - 0 0 0 connected\n\
          vars currentEpoch 1 lastVoteEpoch 0\n"
     );
-    fs::write(server.folder.join("nodes.conf"), nodes).unwrap();
+    fs::write(server.dir.join("nodes.conf"), nodes).unwrap();
     server.restart();
     let (mut link, mut header) = (bus.accept().unwrap().0, [0u8; HEADER_LEN]);
     link.read_exact(&mut header).unwrap();

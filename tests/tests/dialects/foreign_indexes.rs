@@ -1,7 +1,7 @@
 //! The index commands in the AOF and the replication stream of Redis 8 and valkey-search. They are written from the descriptions
 //! of these modules, because no test server has them.
 
-use super::folders::fail_to_start;
+use super::dirs::fail_to_start;
 use balas_tests::replication::EMPTY_DUMP;
 use balas_tests::resp::{encode, split_line};
 use balas_tests::server::{Kind, Server};
@@ -51,7 +51,7 @@ fn assert_applied(server: &Server) {
 #[test]
 fn a_start_applies_or_skips_them() {
     let mut server = Server::new(Kind::Balas, &["appendonly yes"]);
-    fs::write(server.folder.join("appendonly.aof"), encoded(LOG.iter().map(|(line, _)| *line))).unwrap();
+    fs::write(server.dir.join("appendonly.aof"), encoded(LOG.iter().map(|(line, _)| *line))).unwrap();
     server.restart();
     assert_applied(&server);
     for line in ["_FT._CREATEIFNX new SCHEMA a TAG", "FT.INTERNAL_UPDATE a b c", "FT.CREATE short"] {
@@ -63,7 +63,7 @@ fn a_start_applies_or_skips_them() {
 fn a_command_that_writes_keys_is_not_skipped() {
     for line in ["FT.ADD books book:1 1.0 FIELDS title rain", "_FT.SUGADD words rain NOSCORE"] {
         let mut server = Server::new(Kind::Balas, &["appendonly yes"]);
-        fs::write(server.folder.join("appendonly.aof"), encoded([line])).unwrap();
+        fs::write(server.dir.join("appendonly.aof"), encoded([line])).unwrap();
         assert!(fail_to_start(&mut server).contains("Nothing was changed"), "{line}");
     }
 }

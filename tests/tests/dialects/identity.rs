@@ -1,7 +1,7 @@
 //! How Balas presents itself: as Redis, or as Valkey.
 
 use balas_tests::compare::without_advice;
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
 use std::process::Command;
@@ -13,11 +13,11 @@ fn valkey_server(directives: &[&str]) -> Server {
 
 #[test]
 fn the_name_of_the_program_chooses_the_identity() {
-    let folder = TempFolder::new();
+    let dir = TempDir::new();
     for (name, start) in [("redis-server", "Redis server v=8.2."), ("valkey-server", "Valkey server v=9.1.")]
     {
-        std::os::unix::fs::symlink(Kind::Balas.program(), folder.join(name)).unwrap();
-        let output = Command::new(folder.join(name)).arg("-v").output().unwrap();
+        std::os::unix::fs::symlink(Kind::Balas.program(), dir.join(name)).unwrap();
+        let output = Command::new(dir.join(name)).arg("-v").output().unwrap();
         assert!(output.stdout.starts_with(start.as_bytes()), "{output:?}");
     }
     let server = valkey_server(&[]);
@@ -31,7 +31,7 @@ fn config_rewrite_saves_only_what_differs_from_the_defaults_of_valkey() {
     let mut server = valkey_server(&[]);
     server.ok(&["CONFIG", "SET", "lazyfree-lazy-expire", "no"]);
     server.ok(&["CONFIG", "REWRITE"]);
-    let file = std::fs::read_to_string(server.folder.join("redis.conf")).unwrap();
+    let file = std::fs::read_to_string(server.dir.join("redis.conf")).unwrap();
     assert!(!file.contains("identity") && !file.contains("lazy-eviction"), "{file}");
     server.restart();
     assert_eq!(server.client().config("lazyfree-lazy-expire"), "no");

@@ -93,7 +93,7 @@ fn migrate_and_full_syncs_use_the_version_of_the_reader() {
 #[test]
 fn payloads_and_files_follow_the_setting() {
     let balas = filled(Kind::Balas, &[]);
-    let (expected, dump) = (contents(&balas), balas.folder.join("dump.rdb"));
+    let (expected, dump) = (contents(&balas), balas.dir.join("dump.rdb"));
     balas.ok(&["SAVE"]);
     assert!(balas.log().contains("The stream 'stream' has a field or value of 16378"));
     let report = Command::new(Kind::Balas.program()).arg("check-rdb").arg(&dump).output().unwrap().stdout;
@@ -106,7 +106,7 @@ fn payloads_and_files_follow_the_setting() {
         copy_payloads(&balas, &stock);
         assert!(contents(&stock) == expected, "DUMP for {kind:?}");
         balas.ok(&["SAVE"]);
-        std::fs::copy(&dump, stock.folder.join("dump.rdb")).unwrap();
+        std::fs::copy(&dump, stock.dir.join("dump.rdb")).unwrap();
         stock.restart();
         assert!(contents(&stock) == expected, "a file for {kind:?}");
     }
@@ -146,7 +146,7 @@ fn a_backup_is_restored_in_the_form_of_its_target() {
     let balas = filled(Kind::Balas, &[]);
     let run = |words: &[&str]| {
         let output = Command::new(Kind::Balas.program())
-            .current_dir(balas.folder.join("."))
+            .current_dir(balas.dir.join("."))
             .args(words)
             .output()
             .unwrap();

@@ -1,6 +1,6 @@
 //! Function libraries that use the global `server`, which Redis lacks.
 
-use super::folders::check;
+use super::dirs::check;
 use balas_tests::server::{Kind, Server};
 
 #[test]

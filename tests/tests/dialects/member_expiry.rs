@@ -1,6 +1,6 @@
 //! The expiry of set members, as the documentation of Redis 8.12 describes it.
 
-use super::folders::rewrite_aof;
+use super::dirs::rewrite_aof;
 use super::sample::run;
 use super::values::expect;
 use balas_tests::cluster::Cluster;

@@ -6,7 +6,7 @@ mod clients;
 mod cluster;
 mod configuration;
 mod differential;
-mod folders;
+mod dirs;
 mod foreign_indexes;
 mod wrapped;
 mod identity;

@@ -1,9 +1,9 @@
 //! The data of Redis 8.10, Redis 8.12 and Valkey 9.2. The files are built from descriptions of their formats: the bitmaps in
 //! them by CRoaring, and the frames by the programs `lz4` and `zstd`.
 
-use super::folders::{check, fail_to_start};
+use super::dirs::{check, fail_to_start};
 use super::values::expect;
-use balas_tests::mutate::corpus_folder;
+use balas_tests::mutate::corpus_dir;
 use balas_tests::node::run_ours;
 use balas_tests::resp::{encode, split_line};
 use balas_tests::server::{Kind, Server};
@@ -44,13 +44,13 @@ const FILES: &[(&str, Replies)] = &[
 ];
 
 fn path(name: &str) -> PathBuf {
-    corpus_folder().join(format!("../../fuzz/seeds/rdb/{name}.rdb"))
+    corpus_dir().join(format!("../../fuzz/seeds/rdb/{name}.rdb"))
 }
 
 /// Returns a server that is not running, and has this dump.
 fn with_dump(dump: &[u8]) -> Server {
     let server = Server::new(Kind::Balas, &[]);
-    fs::write(server.folder.join("dump.rdb"), dump).unwrap();
+    fs::write(server.dir.join("dump.rdb"), dump).unwrap();
     server
 }
 
@@ -108,7 +108,7 @@ fn an_aof_is_loaded() {
     let (log, results) = writes();
     for (name, contents) in FILES {
         let mut server = Server::new(Kind::Balas, &["appendonly yes"]);
-        fs::write(server.folder.join("appendonly.aof"), [&fs::read(path(name)).unwrap()[..], &log].concat())
+        fs::write(server.dir.join("appendonly.aof"), [&fs::read(path(name)).unwrap()[..], &log].concat())
             .unwrap();
         assert!(check(&server, "check-aof", "appendonly.aof").0, "{name}");
         server.restart();

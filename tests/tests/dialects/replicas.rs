@@ -121,7 +121,7 @@ fn field_expiry_is_a_script_only_while_an_old_replica_can_continue() {
     let master = Server::start_for_replication(Kind::Balas, &["appendonly yes", "repl-backlog-size 16kb"]);
     let is_script = || {
         run(&master, &["HSET h f v", "HEXPIRE h 1000 FIELDS 1 f", "DEL h"]);
-        let aof = std::fs::read(master.folder.join("appendonlydir/appendonly.aof.1.incr.aof")).unwrap();
+        let aof = std::fs::read(master.dir.join("appendonlydir/appendonly.aof.1.incr.aof")).unwrap();
         let aof = String::from_utf8_lossy(&aof).into_owned();
         aof[aof.rfind("HSET").unwrap()..].contains("EVAL")
     };

@@ -61,7 +61,7 @@ fn no_command_reaches_a_forbidden_database() {
 fn rules_for_what_balas_does_not_have_are_saved_again() {
     const RULES: &str = "-@all +@array -arset +vadd +@json -ft.search";
     let mut server = Server::new(Kind::Balas, &["aclfile users.acl"]);
-    let path = server.folder.join("users.acl");
+    let path = server.dir.join("users.acl");
     fs::write(&path, format!("user app on nopass ~* alldbs {RULES}\nuser one db=1 (resetdbs)\n")).unwrap();
     server.restart();
     server.ok(&["ACL", "SAVE"]);
@@ -75,7 +75,7 @@ fn rules_for_what_balas_does_not_have_are_saved_again() {
 #[test]
 fn acl_load_disconnects_only_clients_that_have_lost_their_user_or_a_channel() {
     let mut server = Server::new(Kind::Balas, &["aclfile users.acl"]);
-    let path = server.folder.join("users.acl");
+    let path = server.dir.join("users.acl");
     let user = |name: &str, rules: &str| format!("user {name} on nopass ~* &news +@all {rules}\n");
     fs::write(&path, ["same", "changed", "deaf", "gone"].map(|name| user(name, "")).concat()).unwrap();
     server.restart();

@@ -19,7 +19,7 @@ pub(super) fn expect(client: &mut Client, script: &[(&str, &str)]) {
 
 /// Returns the commands in the AOF of a server, separated by semicolons.
 fn logged(server: &Server) -> String {
-    let path = server.folder.join("appendonlydir/appendonly.aof.1.incr.aof");
+    let path = server.dir.join("appendonlydir/appendonly.aof.1.incr.aof");
     let bytes = std::fs::read(path).expect("an AOF");
     let text = String::from_utf8_lossy(&bytes).replace(LATER, "T");
     let words = text.lines().filter(|line| !line.starts_with(['$', '#']));
@@ -104,7 +104,7 @@ fn logged_commands_apply_to_keys_and_fields_that_have_expired_since() {
     lines.iter().for_each(|line| encode(&split_line(line), &mut aof));
     for identity in IDENTITIES {
         let mut server = Server::new(Kind::Balas, &[identity, "appendonly yes"]);
-        std::fs::write(server.folder.join("appendonly.aof"), &aof).expect("a file");
+        std::fs::write(server.dir.join("appendonly.aof"), &aof).expect("a file");
         server.restart();
         let script = [
             ("HMGET h a b c", "1.5 3 4"),

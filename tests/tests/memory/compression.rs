@@ -1,7 +1,7 @@
 //! `value-compression`. The large datasets of these tests fit into `maxmemory` only compressed.
 
 use balas_tests::cluster::Cluster;
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::operate::wait_for;
 use balas_tests::output::{assert_output, text};
 use balas_tests::resp::Client;
@@ -201,8 +201,8 @@ fn slots_fit_only_into_a_node_that_compresses() {
 
 #[test]
 fn a_backup_fits_only_into_a_node_that_compresses() {
-    let (source, folder) = (Server::start(Kind::Balas, &[DEBUG, LIMITED[4], LIMITED[5]]), TempFolder::new());
-    let (digest, backup) = (write_two_kinds(&source), folder.file("backup"));
+    let (source, dir) = (Server::start(Kind::Balas, &[DEBUG, LIMITED[4], LIMITED[5]]), TempDir::new());
+    let (digest, backup) = (write_two_kinds(&source), dir.file("backup"));
     assert_output(balas(&["backup", &source.address(), &backup]), 0, "Saved");
     let target = Server::start(Kind::Balas, &LIMITED[1..]);
     assert_output(balas(&["restore", &backup, &target.address()]), 1, "free (maxmemory)");
@@ -225,7 +225,7 @@ fn a_restore_that_does_not_fit_deletes_nothing() {
     let target = Server::start(Kind::Balas, &LIMITED);
     target.ok(&["SET", "old", "value"]);
     let restore =
-        || balas(&["restore", &source.folder.file("dump.rdb"), &target.address(), "--replace", "--yes"]);
+        || balas(&["restore", &source.dir.file("dump.rdb"), &target.address(), "--replace", "--yes"]);
     assert_output(restore(), 1, "free (maxmemory)");
     assert_eq!(target.ask_line("GET old"), "value");
     target.ok(&["CONFIG", "SET", "maxmemory", "15mb"]);
@@ -280,7 +280,7 @@ fn balas_memory_estimates_the_saving() {
         server.ok(&["SAVE"]);
         let (frequency, hits) =
             (server.ask(&["OBJECT", "FREQ", &key(0)]), server.info_number("keyspace_hits"));
-        let estimates = [server.address(), server.folder.file("dump.rdb")]
+        let estimates = [server.address(), server.dir.file("dump.rdb")]
             .map(|source| figure(&source, "possible_saving_bytes"));
         assert!(estimates.iter().all(|bytes| (300_000..400_000).contains(bytes)), "{estimates:?}");
         if kind == Kind::Balas {

@@ -82,7 +82,7 @@ fn a_random_dataset_needs_the_predicted_memory_everywhere() {
     };
     let mut server = Server::start(Kind::Balas, &SETTINGS[1..]);
     write_random_dataset(&server, &mut Rng::with_seed(seed), (megabytes << 20) as usize);
-    let (plain, file) = (counted_bytes(&server), server.folder.file("dump.rdb"));
+    let (plain, file) = (counted_bytes(&server), server.dir.file("dump.rdb"));
     let predict = |source: &str| {
         let report: serde_json::Value =
             serde_json::from_str(&balas(&["memory", source, "--json"]).1).unwrap();
@@ -133,7 +133,7 @@ fn footprint(server: &Server) -> [String; 2] {
 #[test]
 fn the_dictionary_travels_in_snapshots() {
     let mut server = server_with_rare_layouts(&[]);
-    let (expected, file) = (footprint(&server), server.folder.file("dump.rdb"));
+    let (expected, file) = (footprint(&server), server.dir.file("dump.rdb"));
     for load in ["disabled", "swapdb"] {
         let replica = start(&[&format!("repl-diskless-load {load}")]);
         replica.replicate(server.port);

@@ -138,14 +138,14 @@ fn without_maxmemory_keys_are_evicted_for_the_limit() {
 
 #[test]
 fn files_in_memory_count_and_cached_files_do_not() {
-    for (folder, least_percent, most_percent) in [("/dev/shm", 20, 35), ("/var/tmp", 70, 90)] {
+    for (dir, least_percent, most_percent) in [("/dev/shm", 20, 35), ("/var/tmp", 70, 90)] {
         let Some(group) = Group::new("files") else { return };
         // The server inherits the only descriptor of the file.
-        let commands = format!("f=$(mktemp -p {folder}); exec 9>$f; rm $f; head -c 90M /dev/zero >&9");
+        let commands = format!("f=$(mktemp -p {dir}); exec 9>$f; rm $f; head -c 90M /dev/zero >&9");
         let server = group.start(&commands, &[LRU]);
         fill(&server, 2000, || ());
         let percent = server.info_number("used_memory") * 100 / LIMIT_BYTES;
-        assert!((least_percent..most_percent).contains(&percent), "{folder}: {percent}");
+        assert!((least_percent..most_percent).contains(&percent), "{dir}: {percent}");
     }
 }
 
@@ -182,7 +182,7 @@ fn a_check_leaves_the_running_server_its_memory() {
         group.0.display()
     );
     let mut check = Command::new("sh");
-    check.args(["-c", &script]).arg(Kind::Balas.program()).current_dir(&server.folder);
+    check.args(["-c", &script]).arg(Kind::Balas.program()).current_dir(&server.dir);
     let mut client = server.client();
     let value = "x".repeat(100_000);
     (0..800).for_each(|n| client.ok(&["SET", &format!("key:{n}"), &value]));

@@ -116,7 +116,7 @@ fn maxmemory_as_a_percentage_is_shown_in_bytes_and_saved_as_it_was_given() {
     };
     let saved = |server: &Server| {
         server.ok(&["CONFIG", "REWRITE"]);
-        fs::read_to_string(server.folder.join("redis.conf")).expect("the file")
+        fs::read_to_string(server.dir.join("redis.conf")).expect("the file")
     };
     assert_share(&server, 75);
     server.ok(&["CONFIG", "SET", "maxmemory", "50%"]);

@@ -49,7 +49,7 @@ fn trimslots_in_an_aof_deletes_only_its_slots_outside_a_cluster() {
     let mut server = Server::new(Kind::Balas, &["appendonly yes", "databases 1000"]);
     // The slots of b and f are 3300 and 3168.
     let aof = "*5 $4 MSET $1 b $1 1 $1 f $1 1 *5 $9 TRIMSLOTS $6 RANGES $1 1 $4 3300 $4 3300 ";
-    std::fs::write(server.folder.join("appendonly.aof"), aof.replace(' ', "\r\n")).expect("a file");
+    std::fs::write(server.dir.join("appendonly.aof"), aof.replace(' ', "\r\n")).expect("a file");
     server.launch();
     server.wait_until_ready();
     assert_eq!(["EXISTS b", "EXISTS f"].map(|line| server.ask_line(line)), ["0", "1"]);

@@ -51,7 +51,7 @@ fn assert_refuses(server: &mut Server) {
 }
 
 fn preserved(server: &Server) -> PathBuf {
-    server.folder.join(format!("replaced-data-{}", server.port))
+    server.dir.join(format!("replaced-data-{}", server.port))
 }
 
 /// Starts the server, and asserts the result of [`TRIM`], the warning and the preserved files.
@@ -95,7 +95,7 @@ fn writes_with_one_possible_result_cause_no_warning() {
 fn an_unproven_choice_can_be_redone_from_the_preserved_files() {
     let mut server = after(Kind::Balas, &[NO_PREAMBLE], &TRIM);
     let (path, original) = (increment(&server), fs::read(increment(&server)).unwrap());
-    let check = run_ours(&["check-config", "--load-data", &server.folder.file("redis.conf")]);
+    let check = run_ours(&["check-config", "--load-data", &server.dir.file("redis.conf")]);
     assert_output(text(check), 0, "does not prove");
     assert!(!preserved(&server).exists());
 

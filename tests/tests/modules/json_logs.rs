@@ -24,7 +24,7 @@ pub(super) const EMPTYING: [&str; 3] =
     [r#"JSON.SET cart $ {"apple":1}"#, "JSON.DEL cart $.apple", "JSON.SET cart $.pear 2"];
 
 pub(super) fn increment(server: &Server) -> PathBuf {
-    let files = fs::read_dir(server.folder.join("appendonlydir")).unwrap().map(|file| file.unwrap().path());
+    let files = fs::read_dir(server.dir.join("appendonlydir")).unwrap().map(|file| file.unwrap().path());
     files.filter(|path| path.to_string_lossy().ends_with(".incr.aof")).max().unwrap()
 }
 
@@ -39,7 +39,7 @@ fn a_document_that_is_not_utf8_is_named() {
     server.ok(&["JSON.SET", "latin", "$", r#""caf#""#]);
     server.ok(&["SAVE"]);
     server.kill();
-    let path = server.folder.join("dump.rdb");
+    let path = server.dir.join("dump.rdb");
     let mut bytes = fs::read(&path).unwrap();
     let at = bytes.windows(4).position(|word| word == b"caf#").unwrap();
     bytes[at + 3] = 0xe9;
@@ -254,7 +254,7 @@ fn random_writes_to_valkey_leave_equal_documents_on_replicas_and_from_its_aof() 
 
     let mut successor = Server::start(Kind::Balas, &[AOF]);
     successor.kill();
-    fs::write(successor.folder.join("appendonlydir/appendonly.aof.1.base.rdb"), base).unwrap();
+    fs::write(successor.dir.join("appendonlydir/appendonly.aof.1.base.rdb"), base).unwrap();
     fs::write(increment(&successor), log).unwrap();
     successor.restart();
     for server in [&successor, &replica, &next] {

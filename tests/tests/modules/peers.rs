@@ -26,7 +26,7 @@ fn a_key_that_the_target_cannot_hold_stays_and_is_named() {
     let reply = balas.ask_line(&format!("MIGRATE 127.0.0.1 {} filter 0 10000", stock.port));
     assert!(reply.contains("the key 'filter' needs the module 'bf'"), "{reply}");
     balas.ok(&["SAVE"]);
-    let dump = balas.folder.join("dump.rdb");
+    let dump = balas.dir.join("dump.rdb");
     let check = Command::new(Kind::Balas.program()).arg("check-rdb").arg(dump).output().unwrap();
     let report = String::from_utf8_lossy(&check.stdout);
     for line in [
@@ -46,7 +46,7 @@ fn data_of_modules_outside_keys_is_skipped() {
     let aux = b"\xf7\x81\xb1\xc7\x6d\xca\x97\xb4\xd0\x02\x02\x01\x02\x00\x05\x01x\x00";
     let of_search = b"\xf7\x81\x7e\xdf\xe2\x9d\xd7\xb1\xd0\x19\x02\x01\x02\x00\x00";
     let file = [&b"REDIS0011"[..], aux, of_search, b"\xfe\x00\x00\x01k\x01v\xff", &[0; 8]].concat();
-    std::fs::write(server.folder.join("dump.rdb"), file).unwrap();
+    std::fs::write(server.dir.join("dump.rdb"), file).unwrap();
     server.launch();
     server.wait_until_ready();
     assert_eq!(server.ask_line("GET k"), "v");

@@ -67,7 +67,7 @@ impl RecordedValkey {
             Some(server) => Source::Real(Box::new(Real {
                 client: server.client(),
                 observer: server.client(),
-                aof: File::open(server.folder.join("appendonlydir/appendonly.aof.1.incr.aof")).unwrap(),
+                aof: File::open(server.dir.join("appendonlydir/appendonly.aof.1.incr.aof")).unwrap(),
                 recording: std::env::var_os("UPDATE_FIXTURES").map(|_| File::create(path).unwrap()),
                 server,
             })),
@@ -112,7 +112,7 @@ impl RecordedValkey {
     /// Returns the empty RDB file with which the AOF begins.
     pub(super) fn base(&mut self) -> Vec<u8> {
         super::from_hex(&self.source.answer("base", |real| {
-            let bytes = fs::read(real.server.folder.join("appendonlydir/appendonly.aof.1.base.rdb")).unwrap();
+            let bytes = fs::read(real.server.dir.join("appendonlydir/appendonly.aof.1.base.rdb")).unwrap();
             Vec::from_iter(bytes.iter().map(|byte| format!("{byte:02x}"))).concat()
         }))
     }

@@ -3,7 +3,7 @@
 use super::assert_replies;
 use balas_tests::cluster::Cluster;
 use balas_tests::dataset::{cluster_dataset, databases, dataset};
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::generate::Generator;
 use balas_tests::operate::wait_for;
 use balas_tests::server::{Kind, Server};
@@ -123,7 +123,7 @@ fn replicas_and_files_get_the_results_of_random_commands() {
 
 #[test]
 fn they_move_with_their_slot_and_are_in_backups() {
-    let (cluster, folder) = (Cluster::start(&[Kind::Balas; 2], &[]), TempFolder::new());
+    let (cluster, dir) = (Cluster::start(&[Kind::Balas; 2], &[]), TempDir::new());
     cluster.form(2);
     let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
     assert_replies(source, BOTH);
@@ -135,7 +135,7 @@ fn they_move_with_their_slot_and_are_in_backups() {
     });
     assert_eq!(dataset(&mut target.client()), expected);
 
-    let (directory, restored) = (folder.join("backup"), Server::start(Kind::Balas, &[]));
+    let (directory, restored) = (dir.join("backup"), Server::start(Kind::Balas, &[]));
     run_tool(&format!("backup {} {}", target.address(), directory.display()));
     run_tool(&format!("restore {} {}", directory.display(), restored.address()));
     assert_eq!(dataset(&mut restored.client()), expected);

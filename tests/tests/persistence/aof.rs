@@ -1,6 +1,6 @@
 //! The append-only file: what it contains after a crash, and which clients wait while the disk is slow.
 
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::operate::preload;
 use balas_tests::resp::Client;
 use balas_tests::server::{Kind, Server};
@@ -240,11 +240,11 @@ const BROKEN_DISK: &str = r#"
 /// After a failed sync, it is unknown which data is on disk, so the server starts a new file.
 #[test]
 fn writes_are_accepted_again_when_the_disk_can_sync() {
-    let folder = TempFolder::new();
-    let mut server = Server::start_after(&preload(&folder, BROKEN_DISK), Kind::Balas, &["appendonly yes"]);
+    let dir = TempDir::new();
+    let mut server = Server::start_after(&preload(&dir, BROKEN_DISK), Kind::Balas, &["appendonly yes"]);
 
     let (mut client, mut written) = (server.client(), 0);
-    let broken = server.folder.join("broken");
+    let broken = server.dir.join("broken");
     fs::write(&broken, "").expect("a file");
     let mut write = || {
         let reply = client.ask(&["RPUSH", "list", "x"]);
@@ -279,20 +279,20 @@ const SENT_RANGES: &str = r#"
 #[test]
 fn snapshots_are_sent_to_the_disk_while_they_are_written() {
     balas_tests::missing::needs_linux_build("incremental writeback");
-    let (folder, directives) = (TempFolder::new(), ["appendonly yes", "rdbcompression no"]);
-    let server = Server::start_after(&preload(&folder, SENT_RANGES), Kind::Balas, &directives);
+    let (dir, directives) = (TempDir::new(), ["appendonly yes", "rdbcompression no"]);
+    let server = Server::start_after(&preload(&dir, SENT_RANGES), Kind::Balas, &directives);
     server.ask(&["SETRANGE", "k", "2500000", "x"]);
     for (command, directive) in
         [("SAVE", "rdb-save-incremental-fsync"), ("BGREWRITEAOF", "aof-rewrite-incremental-fsync")]
     {
         for (value, expected) in [("yes", "0+1 1+1 "), ("no", "")] {
-            fs::write(server.folder.join("sent"), "").expect("a file");
+            fs::write(server.dir.join("sent"), "").expect("a file");
             server.ok(&["CONFIG", "SET", directive, value]);
             server.ask(&[command]);
             let fields = ["aof_rewrite_scheduled", "aof_rewrite_in_progress"];
             wait_until("no rewrite runs", SOON, || fields.iter().all(|field| server.info_number(field) == 0));
             assert_eq!(
-                fs::read_to_string(server.folder.join("sent")).expect("a file"),
+                fs::read_to_string(server.dir.join("sent")).expect("a file"),
                 expected,
                 "{directive}"
             );
@@ -305,7 +305,7 @@ fn writes_are_refused_while_there_is_no_aof_after_a_full_sync() {
     let master = Server::start(Kind::Balas, &["repl-diskless-sync-delay 0"]);
     let mut replica = Server::start(Kind::Balas, &["appendonly yes", "appendfsync always"]);
     // The new AOF cannot be created, because a folder has its name.
-    let obstacle = replica.folder.join("appendonlydir/temp-appendonly.aof.incr");
+    let obstacle = replica.dir.join("appendonlydir/temp-appendonly.aof.incr");
     fs::create_dir(&obstacle).expect("a folder");
     replica.ok(&["REPLICAOF", "127.0.0.1", &master.port.to_string()]);
     wait_until("the full sync has ended", SOON, || replica.info("master_link_status") == "up");
@@ -388,7 +388,7 @@ fn if_there_is_no_aof_the_rdb_file_is_loaded_and_becomes_its_base() {
         client.ask(&["SAVE"]);
         server.terminate();
         // An empty folder counts as no AOF.
-        fs::create_dir(server.folder.join("appendonlydir")).expect("a new folder");
+        fs::create_dir(server.dir.join("appendonlydir")).expect("a new folder");
         server.restart_with(AOF);
         assert_eq!(server.ask(&["GET", "restored"]), "1");
         assert!(server.log().contains("there is no append only file: loading dump.rdb instead"));
@@ -396,7 +396,7 @@ fn if_there_is_no_aof_the_rdb_file_is_loaded_and_becomes_its_base() {
         client.ok(&["SET", "new", "2"]);
         wait_for_disk(&mut client);
         // From now on, only the AOF is loaded.
-        fs::remove_file(server.folder.join("dump.rdb")).expect("the file exists");
+        fs::remove_file(server.dir.join("dump.rdb")).expect("the file exists");
         server.kill();
         server.restart_with(AOF);
         assert_eq!(server.ask(&["MGET", "restored", "new"]), "1\n2");
@@ -406,8 +406,8 @@ fn if_there_is_no_aof_the_rdb_file_is_loaded_and_becomes_its_base() {
 #[test]
 fn the_files_of_an_aof_without_a_manifest_are_kept() {
     let mut server = Server::start(Kind::Balas, AOF);
-    let folder = server.folder.join("appendonlydir");
-    let manifest = folder.join("appendonly.aof.manifest");
+    let dir = server.dir.join("appendonlydir");
+    let manifest = dir.join("appendonly.aof.manifest");
     server.ask(&["SET", "old", "1"]);
     server.kill();
     let old = fs::read(&manifest).expect("a manifest");
@@ -482,12 +482,12 @@ const SLOW_MANIFEST: &str = r#"
 
 #[test]
 fn clients_are_served_while_a_rewrite_changes_the_manifest() {
-    let folder = TempFolder::new();
-    let library = preload(&folder, SLOW_MANIFEST);
+    let dir = TempDir::new();
+    let library = preload(&dir, SLOW_MANIFEST);
     // The first manifest adds the increment, the second one the base, and the third one drops the old files.
     for killed_at in [2, 3] {
         let mut server = Server::start_after(&library, Kind::Balas, &["appendonly yes", "appendfsync no"]);
-        let (trap, caught) = (server.folder.join("trap"), server.folder.join("caught"));
+        let (trap, caught) = (server.dir.join("trap"), server.dir.join("caught"));
         let mut writer = server.client();
         fs::write(&trap, "").unwrap();
         writer.call_line("BGREWRITEAOF");

@@ -9,8 +9,8 @@ use std::fs;
 fn config_set_appendonly_fails_if_the_aof_cannot_be_created() {
     for kind in both() {
         let mut server = Server::start(kind, &[]);
-        let folder = server.folder.join("appendonlydir");
-        fs::write(&folder, "a file in place of the folder").expect("a file");
+        let dir = server.dir.join("appendonlydir");
+        fs::write(&dir, "a file in place of the folder").expect("a file");
         fill(&server, 10);
         assert_eq!(
             server.ask(&["CONFIG", "SET", "appendonly", "yes"]),
@@ -21,7 +21,7 @@ fn config_set_appendonly_fails_if_the_aof_cannot_be_created() {
         assert_eq!(server.info("aof_enabled"), "0");
         server.ok(&["SET", "a", "1"]);
 
-        fs::remove_file(&folder).expect("the file exists");
+        fs::remove_file(&dir).expect("the file exists");
         server.ok(&["CONFIG", "SET", "appendonly", "yes"]);
         wait_for(&server, "aof_rewrite_in_progress", "0");
         assert_eq!(server.info("aof_last_bgrewrite_status"), "ok");
@@ -36,7 +36,7 @@ fn config_set_appendonly_fails_if_the_aof_cannot_be_created() {
 fn writes_are_refused_after_a_failed_bgsave_but_not_after_a_failed_save() {
     for kind in both() {
         let mut server = Server::start(kind, &["enable-protected-configs yes"]);
-        fs::create_dir(server.folder.join("folder")).expect("a folder");
+        fs::create_dir(server.dir.join("folder")).expect("a folder");
         server.ok(&["CONFIG", "SET", "dbfilename", "folder"]);
         server.ok(&["CONFIG", "SET", "save", "900 1"]);
         assert_eq!(server.ask(&["SAVE"]), "-ERR");
@@ -57,15 +57,15 @@ fn writes_are_refused_after_a_failed_bgsave_but_not_after_a_failed_save() {
 #[test]
 fn the_next_start_removes_the_temporary_file_of_a_killed_rewrite() {
     let mut server = Server::start(Kind::Balas, &["appendonly yes", "rdb-key-save-delay 10000000"]);
-    let folder = server.folder.join("appendonlydir");
+    let dir = server.dir.join("appendonlydir");
     fill(&server, 100);
     server.ask(&["BGREWRITEAOF"]);
-    let is_writing = || temporary_files(&folder) == ["temp-appendonly.aof.base.rdb"];
+    let is_writing = || temporary_files(&dir) == ["temp-appendonly.aof.base.rdb"];
     wait_until("the base file is being written", SOON, is_writing);
     server.kill();
     assert!(is_writing(), "the file is still there");
     server.restart();
-    assert_eq!(temporary_files(&folder), Vec::<String>::new());
+    assert_eq!(temporary_files(&dir), Vec::<String>::new());
     assert_eq!(server.ask(&["DBSIZE"]), "100");
 }
 
@@ -110,7 +110,7 @@ fn during_an_aof_rewrite_save_runs_and_bgsave_is_scheduled() {
         assert_eq!(server.ask(&["SAVE"]), "OK", "{kind:?}");
         // The rewrite keeps its delay, so the AOF is switched off to end it. Then the scheduled BGSAVE writes the
         // file again.
-        let dump = server.folder.join("dump.rdb");
+        let dump = server.dir.join("dump.rdb");
         fs::remove_file(&dump).expect("SAVE has written it");
         server.ok(&["CONFIG", "SET", "appendonly", "no"]);
         wait_until("the scheduled save has run", SOON, || dump.exists());

@@ -2,7 +2,7 @@
 
 mod aof;
 mod background;
-mod data_folders;
+mod data_dirs;
 mod old_releases;
 mod replay;
 mod restart;

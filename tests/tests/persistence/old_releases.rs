@@ -30,12 +30,12 @@ fn read(path: impl AsRef<Path>) -> String {
     fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-fn copy_folder(from: &Path, to: &Path) {
+fn copy_dir(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a new folder");
     for entry in fs::read_dir(from).expect("a folder").map(|entry| entry.expect("an entry")) {
         let target = to.join(entry.file_name());
         if entry.path().is_dir() {
-            copy_folder(&entry.path(), &target);
+            copy_dir(&entry.path(), &target);
         } else {
             fs::copy(entry.path(), target).expect("copied");
         }
@@ -43,11 +43,11 @@ fn copy_folder(from: &Path, to: &Path) {
 }
 
 /// Returns a server with a copy of a folder and a free port. It is not started.
-fn server_with(folder: &Path, conf: &str) -> Server {
+fn server_with(dir: &Path, conf: &str) -> Server {
     let server = Server::new(Kind::Balas, &[]);
-    copy_folder(folder, &server.folder);
-    let text = format!("{}port {}\n", read(folder.join(conf)), server.port);
-    fs::write(server.folder.join("redis.conf"), text).expect("written");
+    copy_dir(dir, &server.dir);
+    let text = format!("{}port {}\n", read(dir.join(conf)), server.port);
+    fs::write(server.dir.join("redis.conf"), text).expect("written");
     server
 }
 
@@ -95,19 +95,19 @@ fn assert_server_data(what: &str, server: &Server, expected: &Dataset) {
 #[test]
 fn an_old_dump_has_all_data() {
     let expected = expected_keys();
-    for folder in of_all_builds("server") {
-        let mut server = server_with(&folder, "redis.conf");
+    for dir in of_all_builds("server") {
+        let mut server = server_with(&dir, "redis.conf");
         server.restart_with(&["appendonly no"]);
-        assert_server_data(&folder.display().to_string(), &server, &expected);
+        assert_server_data(&dir.display().to_string(), &server, &expected);
     }
 }
 
 #[test]
 fn an_old_aof_has_all_data_and_can_be_continued() {
     let expected = expected_keys();
-    for folder in of_all_builds("server") {
-        let mut server = server_with(&folder, "redis.conf");
-        fs::remove_file(server.folder.join("dump.rdb")).expect("a dump");
+    for dir in of_all_builds("server") {
+        let mut server = server_with(&dir, "redis.conf");
+        fs::remove_file(server.dir.join("dump.rdb")).expect("a dump");
         server.restart();
         let mut client = server.client();
         client.ok(&["SELECT", "2"]);
@@ -115,15 +115,15 @@ fn an_old_aof_has_all_data_and_can_be_continued() {
         assert_eq!(client.call_line("WAITAOF 1 0 0").texts(), ["1", "0"]);
         server.kill();
         server.restart();
-        assert_server_data(&folder.display().to_string(), &server, &expected);
+        assert_server_data(&dir.display().to_string(), &server, &expected);
         assert!(server.info("db2").starts_with("keys=1,"));
     }
 }
 
 #[test]
 fn an_old_rewritten_configuration_and_acl_file_have_the_same_meaning() {
-    for folder in of_all_builds("server") {
-        let mut server = server_with(&folder, "redis.conf");
+    for dir in of_all_builds("server") {
+        let mut server = server_with(&dir, "redis.conf");
         server.restart();
         let mut client = server.client();
         for (name, value) in [
@@ -135,7 +135,7 @@ fn an_old_rewritten_configuration_and_acl_file_have_the_same_meaning() {
             ("masterauth", "two words"),
             ("notify-keyspace-events", "xE"),
         ] {
-            assert_eq!(client.config(name), value, "{name} of {}", folder.display());
+            assert_eq!(client.config(name), value, "{name} of {}", dir.display());
         }
         assert!(client.ask(&["AUTH", "reader", "wrong"]).starts_with("-WRONGPASS"));
         client.ok(&["AUTH", "reader", "secret"]);
@@ -151,12 +151,12 @@ fn an_old_rewritten_configuration_and_acl_file_have_the_same_meaning() {
 const CLUSTER_PORTS: [u16; 3] = [7000, 7001, 7002];
 
 /// Starts the nodes of an old cluster on free ports.
-fn start_cluster(folder: &Path) -> Cluster {
+fn start_cluster(dir: &Path) -> Cluster {
     let address = |port: u16| format!(":{port}@{}", port + BUS_PORT_OFFSET);
-    let mut nodes = CLUSTER_PORTS.map(|port| server_with(&folder.join(port.to_string()), "redis.conf"));
+    let mut nodes = CLUSTER_PORTS.map(|port| server_with(&dir.join(port.to_string()), "redis.conf"));
     for node in &nodes {
         for (old, new) in CLUSTER_PORTS.iter().zip(&nodes) {
-            replace_in(&node.folder.join("nodes.conf"), &address(*old), &address(new.port));
+            replace_in(&node.dir.join("nodes.conf"), &address(*old), &address(new.port));
         }
     }
     nodes.iter_mut().for_each(Server::launch);
@@ -167,11 +167,11 @@ fn start_cluster(folder: &Path) -> Cluster {
 #[test]
 fn an_old_cluster_keeps_its_ids_keys_slots_and_data() {
     let expected = expected_keys();
-    for folder in of_all_builds("cluster") {
-        let cluster = start_cluster(&folder);
+    for dir in of_all_builds("cluster") {
+        let cluster = start_cluster(&dir);
         cluster.wait_ok();
         for (port, node) in CLUSTER_PORTS.iter().zip(&cluster.nodes) {
-            let old = folder.join(port.to_string());
+            let old = dir.join(port.to_string());
             let old_nodes = read(old.join("nodes.conf"));
             let myself = old_nodes.lines().find(|line| line.contains("myself")).expect("its own line");
             assert_eq!(node.id(), myself[..40]);
@@ -179,7 +179,7 @@ fn an_old_cluster_keeps_its_ids_keys_slots_and_data() {
                 wait_until("all links are authenticated", SOON, || {
                     node.info("bus_links") == "4" && node.info("bus_links_unauthenticated") == "0"
                 });
-                assert_eq!(read(node.folder.join("nodes.conf.keys")), read(old.join("nodes.conf.keys")));
+                assert_eq!(read(node.dir.join("nodes.conf.keys")), read(old.join("nodes.conf.keys")));
             }
         }
         let [first, second, replica] = &cluster.nodes[..] else { unreachable!() };
@@ -187,7 +187,7 @@ fn an_old_cluster_keeps_its_ids_keys_slots_and_data() {
             let nodes = master.ask(&["CLUSTER", "NODES"]);
             assert!(nodes.lines().any(|line| line.contains("myself") && line.ends_with(slots)), "{nodes}");
         }
-        assert_same(&folder.display().to_string(), &expected, &cluster_dataset(&cluster));
+        assert_same(&dir.display().to_string(), &expected, &cluster_dataset(&cluster));
         replica.wait_until_in_sync(first);
         assert_same("the replica", &dataset(&mut first.client()), &dataset(&mut replica.client()));
     }
@@ -195,17 +195,17 @@ fn an_old_cluster_keeps_its_ids_keys_slots_and_data() {
 
 #[test]
 fn an_old_sentinel_keeps_its_id_its_epoch_and_what_it_knows() {
-    for folder in of_all_builds("sentinel") {
-        let mut server = server_with(&folder, "sentinel.conf");
+    for dir in of_all_builds("sentinel") {
+        let mut server = server_with(&dir, "sentinel.conf");
         let [master, replica, other] = [6380, 6379, 26380].map(|old| {
             let new = free_port().to_string();
-            let file = server.folder.join("redis.conf");
+            let file = server.dir.join("redis.conf");
             replace_in(&file, &format!("127.0.0.1 {old}"), &format!("127.0.0.1 {new}"));
             new
         });
         sentinel::launch(&mut server);
         server.wait_until_ready();
-        let old = read(folder.join("sentinel.conf"));
+        let old = read(dir.join("sentinel.conf"));
         assert!(old.contains(&format!("sentinel myid {}\n", server.ask_line("SENTINEL MYID"))));
         let field = |list: &str, name: &str| {
             let reply = server.call(&["SENTINEL", list, "mymaster"]);
@@ -243,14 +243,14 @@ fn old_commands_and_directives_still_exist() {
 
 #[test]
 fn old_documents_filters_and_indexes_open_from_an_aof_a_dump_and_a_backup() {
-    for folder in of_all_builds("modules") {
+    for dir in of_all_builds("modules") {
         let [of_aof, of_dump] = ["appendonly yes", "appendonly no"].map(|directive| {
-            let mut server = server_with(&folder, "redis.conf");
+            let mut server = server_with(&dir, "redis.conf");
             server.restart_with(&[directive]);
             server
         });
         let restored = Server::start(Kind::Balas, &[]);
-        let output = run_ours(&["restore", &of_aof.folder.file("backup"), &restored.address()]);
+        let output = run_ours(&["restore", &of_aof.dir.file("backup"), &restored.address()]);
         assert!(output.status.success(), "{output:?}");
         for server in [of_aof, of_dump, restored] {
             for name in ["base", "increment"] {
@@ -269,17 +269,17 @@ fn old_documents_filters_and_indexes_open_from_an_aof_a_dump_and_a_backup() {
 
 #[test]
 fn a_killed_server_with_other_settings_keeps_its_documents() {
-    for entry in of_all_builds("killed").iter().flat_map(|folder| fs::read_dir(folder).expect("a folder")) {
-        let folder = entry.expect("an entry").path();
-        let mut server = server_with(&folder, "redis.conf");
-        let manifest = server.folder.file("appendonlydir/appendonly.aof.manifest");
+    for entry in of_all_builds("killed").iter().flat_map(|dir| fs::read_dir(dir).expect("a folder")) {
+        let dir = entry.expect("an entry").path();
+        let mut server = server_with(&dir, "redis.conf");
+        let manifest = server.dir.file("appendonlydir/appendonly.aof.manifest");
         assert_output(text(run_ours(&["check-aof", &manifest])), 0, "[move] Balas: yes");
         // The second start reads what the first one has added to the AOF.
         for _ in 0..2 {
             server.restart();
-            for line in read(folder.join("replies.txt")).lines() {
+            for line in read(dir.join("replies.txt")).lines() {
                 let (command, reply) = line.split_once(" => ").expect("a command and its reply");
-                assert_eq!(server.ask_line(command), reply, "{command} in {}", folder.display());
+                assert_eq!(server.ask_line(command), reply, "{command} in {}", dir.display());
             }
             server.kill();
         }
@@ -289,11 +289,11 @@ fn a_killed_server_with_other_settings_keeps_its_documents() {
 #[test]
 fn old_backups_are_listed_restored_and_pruned_as_one_series() {
     let (server, backups) = (Server::start(Kind::Balas, &[]), of_all_builds("modules/backup"));
-    let (node, series) = (server.address(), server.folder.file("series"));
+    let (node, series) = (server.address(), server.dir.file("series"));
     let must = |args: &[&str], expected: &str| assert_output(text(run_ours(args)), 0, expected);
     for (number, backup) in backups.iter().enumerate() {
         let copy = Path::new(&series).join(number.to_string());
-        copy_folder(backup, &copy);
+        copy_dir(backup, &copy);
         // Pruning does not count a backup from the future, and the clock of this machine can be behind.
         replace_in(&copy.join("manifest.json"), r#""created_unix_ms": 1"#, r#""created_unix_ms": "#);
     }

@@ -8,7 +8,7 @@ use std::fs;
 use std::path::PathBuf;
 
 fn increment(server: &Server) -> PathBuf {
-    server.folder.join("appendonlydir/appendonly.aof.1.incr.aof")
+    server.dir.join("appendonlydir/appendonly.aof.1.incr.aof")
 }
 
 /// Encodes commands that are separated by `; `.

@@ -2,7 +2,7 @@
 
 use balas_tests::cluster::Cluster;
 use balas_tests::dataset::{assert_same, dataset, fill_server};
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::load::{Acknowledged, Load, LoadReport, Write, missing};
 use balas_tests::replication::assert_replicates;
 use balas_tests::resp::Client;
@@ -65,8 +65,8 @@ fn masters_that_were_stopped_one_after_the_other_serve_soon_after_the_restart() 
 
 #[test]
 fn a_node_continues_while_nodes_conf_cannot_be_saved() {
-    let folder = TempFolder::new();
-    let [conf, away] = ["conf", "away"].map(|name| folder.join(name));
+    let dir = TempDir::new();
+    let [conf, away] = ["conf", "away"].map(|name| dir.join(name));
     fs::create_dir(&conf).expect("a new folder");
     let directive = format!("cluster-config-file {}/nodes.conf", conf.display());
     let mut node = Server::start(Kind::Balas, &["cluster-enabled yes", &directive]);
@@ -91,7 +91,7 @@ fn the_files_of_bgsave_save_and_a_shutdown_are_loaded() {
     let kept = dataset(&mut node.client());
     assert_eq!(node.ask(&["BGSAVE"]), "Background saving started");
     wait_until("the RDB file is saved", SOON, || {
-        node.info("rdb_bgsave_in_progress") == "0" && node.folder.join("dump.rdb").exists()
+        node.info("rdb_bgsave_in_progress") == "0" && node.dir.join("dump.rdb").exists()
     });
     assert_eq!(node.info("rdb_last_bgsave_status"), "ok");
     node.ok(&["SET", "after the snapshot", "1"]);
@@ -190,8 +190,8 @@ fn balas_loads_the_data_folder_of_a_stock_server() {
 
 /// The path of the incremental AOF file that is being written.
 fn newest_increment(node: &Server) -> PathBuf {
-    let folder = node.folder.join("appendonlydir");
-    let files = fs::read_dir(&folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
+    let dir = node.dir.join("appendonlydir");
+    let files = fs::read_dir(&dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
     let increments = files.flatten().map(|file| file.path());
     let mut increments: Vec<PathBuf> =
         increments.filter(|path| path.extension().is_some_and(|extension| extension == "aof")).collect();
@@ -437,7 +437,7 @@ fn both_servers_load_an_aof_without_rdb_preamble() {
     other.call(&["SELECT", "3"]);
     other.call(&["SET", "in three", "1"]);
     rewrite_aof(&node);
-    assert!(node.folder.join("appendonlydir/appendonly.aof.2.base.aof").exists());
+    assert!(node.dir.join("appendonlydir/appendonly.aof.2.base.aof").exists());
     fill_server(&mut node.client(), "after", 2);
     let (kept, digest) = (dataset(&mut node.client()), node.ask(&["DEBUG", "DIGEST"]));
     let pending = node.ask(&["XPENDING", "stream", "group"]);
@@ -451,7 +451,7 @@ fn both_servers_load_an_aof_without_rdb_preamble() {
     // Back to a base file in the RDB format.
     node.ok(&["CONFIG", "SET", "aof-use-rdb-preamble", "yes"]);
     rewrite_aof(&node);
-    assert!(node.folder.join("appendonlydir/appendonly.aof.3.base.rdb").exists());
+    assert!(node.dir.join("appendonlydir/appendonly.aof.3.base.rdb").exists());
     node.kill();
     node.restart();
     assert_eq!(node.ask(&["DEBUG", "DIGEST"]), digest);

@@ -1,6 +1,6 @@
 //! The configuration: Debian's redis.conf, all directives of Redis 7.2, the values they accept, and CONFIG REWRITE.
 
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::known::OTHER_DEFAULTS;
 use balas_tests::resp::Client;
 use balas_tests::server::{BOTH, Kind, Server, both, free_port};
@@ -56,11 +56,11 @@ fn debians_file_gives_the_parameters_the_same_values_as_in_stock() {
 #[test]
 fn debians_file_starts_a_daemon() {
     let Some(file) = debians_file() else { return };
-    let (folder, port) = (TempFolder::new(), free_port());
+    let (dir, port) = (TempDir::new(), free_port());
     let status = Command::new(Kind::Balas.program())
         .arg(file)
-        .args(["--port", &port.to_string(), "--dir", &folder.file("")])
-        .args(["--logfile", &folder.file("log"), "--pidfile", &folder.file("pid")])
+        .args(["--port", &port.to_string(), "--dir", &dir.file("")])
+        .args(["--logfile", &dir.file("log"), "--pidfile", &dir.file("pid")])
         .stdin(Stdio::null())
         .status()
         .expect("Balas runs");
@@ -71,17 +71,17 @@ fn debians_file_starts_a_daemon() {
     let info = client.ask(&["INFO", "server"]);
     let pid = info.lines().find_map(|line| line.strip_prefix("process_id:")).expect("a field").to_owned();
     wait_until("the pidfile is written", SOON, || {
-        fs::read_to_string(folder.join("pid")).is_ok_and(|text| text.trim() == pid)
+        fs::read_to_string(dir.join("pid")).is_ok_and(|text| text.trim() == pid)
     });
     assert_eq!(client.config("daemonize"), "yes");
     client.ok(&["SET", "key", "value"]);
     let _ = client.try_call(&["SHUTDOWN", "SAVE"]);
     wait_until("the daemon ends and removes its pidfile", SOON, || {
-        TcpStream::connect(("127.0.0.1", port)).is_err() && !folder.join("pid").exists()
+        TcpStream::connect(("127.0.0.1", port)).is_err() && !dir.join("pid").exists()
     });
-    let log = fs::read_to_string(folder.join("log")).expect("a log");
+    let log = fs::read_to_string(dir.join("log")).expect("a log");
     assert!(log.contains("Ready to accept connections") && log.contains("bye bye"), "{log}");
-    assert!(folder.join("dump.rdb").exists());
+    assert!(dir.join("dump.rdb").exists());
 }
 
 #[test]
@@ -278,7 +278,7 @@ fn config_rewrite_writes_a_file_that_both_servers_read_with_the_same_meaning() {
     client.ok(&["ACL", "SETUSER", "alice", "on", ">pass word", "~keys:*", "+@read"]);
     let (users, before) = (client.call(&["ACL", "LIST"]), parameters(&mut client));
     client.ok(&["CONFIG", "REWRITE"]);
-    let file = server.folder.join("redis.conf");
+    let file = server.dir.join("redis.conf");
     let written = fs::read_to_string(&file).expect("redis.conf");
     assert!(written.starts_with("# My node.\ntimeout 300\n"), "{written}");
     for comment in text.lines().filter(|line| line.starts_with('#')) {

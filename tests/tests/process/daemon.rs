@@ -1,6 +1,6 @@
 //! `daemonize yes`, as init scripts use it.
 
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::resp::Client;
 use balas_tests::server::{Kind, free_port, signal};
 use balas_tests::wait::{SOON, wait_until};
@@ -12,32 +12,32 @@ use std::process::Command;
 
 /// A directory with a configuration file, `conf`, and symlinks to the server.
 struct Installation {
-    folder: TempFolder,
+    dir: TempDir,
     port: u16,
 }
 
 impl Installation {
     fn new(kind: Kind) -> Installation {
-        let folder = TempFolder::new();
+        let dir = TempDir::new();
         let port = free_port();
         for name in ["redis-server", "redis-sentinel"] {
-            std::os::unix::fs::symlink(kind.program(), folder.join(name)).unwrap();
+            std::os::unix::fs::symlink(kind.program(), dir.join(name)).unwrap();
         }
-        fs::create_dir(folder.join("data")).unwrap();
+        fs::create_dir(dir.join("data")).unwrap();
         let conf = format!(
             "port {port}\nbind 127.0.0.1\ndaemonize yes\ndir data\npidfile pid\nrequirepass secret\n"
         );
-        fs::write(folder.join("conf"), conf).unwrap();
-        Installation { folder, port }
+        fs::write(dir.join("conf"), conf).unwrap();
+        Installation { dir, port }
     }
 
     /// Returns the exit code of a script, once the daemon has closed the script's output.
     fn run(&self, script: &str) -> Option<i32> {
-        Command::new("bash").args(["-c", script]).current_dir(&self.folder).output().unwrap().status.code()
+        Command::new("bash").args(["-c", script]).current_dir(&self.dir).output().unwrap().status.code()
     }
 
     fn pid(&self) -> Option<u32> {
-        fs::read_to_string(self.folder.join("data/pid")).ok()?.trim().parse().ok()
+        fs::read_to_string(self.dir.join("data/pid")).ok()?.trim().parse().ok()
     }
 
     fn wait_for_pid(&self) -> u32 {
@@ -88,7 +88,7 @@ fn a_daemon_keeps_its_configuration_and_its_name() {
             if cfg!(target_os = "linux") {
                 let link = |name| fs::read_link(format!("/proc/{pid}/{name}")).unwrap();
                 assert_eq!(fs::read_to_string(format!("/proc/{pid}/comm")).unwrap().trim(), name);
-                assert_eq!(link("cwd"), daemon.folder.join("data").canonicalize().unwrap());
+                assert_eq!(link("cwd"), daemon.dir.join("data").canonicalize().unwrap());
                 assert_eq!(["fd/0", "fd/1", "fd/2"].map(link), [Path::new("/dev/null"); 3]);
             }
             signal(pid, "TERM");

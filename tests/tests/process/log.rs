@@ -1,6 +1,6 @@
 //! What a server tells about itself: log lines, notifications of systemd, the title of the process.
 
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::node::Node;
 use balas_tests::operate::{shut_down, wait_for};
 use balas_tests::server::{Kind, Server, both};
@@ -14,7 +14,7 @@ fn after_the_log_is_renamed_a_new_one_is_created() {
     for kind in both() {
         let args = ["logfile my.log", "enable-debug-command yes"];
         let server = Server::start(kind, &args);
-        let (log, old) = (server.folder.join("my.log"), server.folder.join("my.log.1"));
+        let (log, old) = (server.dir.join("my.log"), server.dir.join("my.log.1"));
         server.ok(&["DEBUG", "LOG", "before"]);
         fs::rename(&log, &old).expect("the log exists");
         server.ok(&["DEBUG", "LOG", "after"]);
@@ -29,7 +29,7 @@ fn the_log_names_the_file_that_could_not_be_saved_and_warns_of_a_tiny_maxmemory(
     for kind in both() {
         let server = Server::start(kind, &["maxmemory 1000"]);
         let in_the_way = format!("temp-{}.rdb", server.pid());
-        fs::create_dir(server.folder.join(&in_the_way)).expect("a folder");
+        fs::create_dir(server.dir.join(&in_the_way)).expect("a folder");
         assert_eq!(server.ask(&["SAVE"]), "-ERR");
         let log = server.log();
         for line in [
@@ -46,15 +46,15 @@ fn the_log_names_the_file_that_could_not_be_saved_and_warns_of_a_tiny_maxmemory(
 
 #[test]
 fn systemd_is_notified_of_each_state() {
-    let folder = TempFolder::new();
-    let socket = UnixDatagram::bind(folder.join("notify")).expect("a socket");
+    let dir = TempDir::new();
+    let socket = UnixDatagram::bind(dir.join("notify")).expect("a socket");
     socket.set_read_timeout(Some(SOON)).expect("a timeout");
     let notification = || {
         let mut text = [0; 256];
         let len = socket.recv(&mut text).expect("a notification");
         String::from_utf8_lossy(&text[..len]).into_owned()
     };
-    let preparations = format!("export NOTIFY_SOCKET={}", folder.file("notify"));
+    let preparations = format!("export NOTIFY_SOCKET={}", dir.file("notify"));
     let mut server = Server::start_after(&preparations, Kind::Balas, &["supervised systemd"]);
     assert_eq!(notification(), "STATUS=Redis is loading...\n");
     assert_eq!(notification(), "STATUS=Ready to accept connections\n");

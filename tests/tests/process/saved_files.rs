@@ -21,11 +21,11 @@ fn forms(text: &str) -> [Vec<u8>; 5] {
 }
 
 fn read(server: &Server, name: &str) -> String {
-    fs::read_to_string(server.folder.join(name)).expect("a file in UTF-8")
+    fs::read_to_string(server.dir.join(name)).expect("a file in UTF-8")
 }
 
 fn write(server: &Server, name: &str, content: impl AsRef<[u8]>) {
-    fs::write(server.folder.join(name), content).expect("the folder exists");
+    fs::write(server.dir.join(name), content).expect("the folder exists");
 }
 
 #[test]

@@ -23,10 +23,10 @@ fn shutdown_is_refused_only_while_the_first_aof_rewrite_runs() {
         assert_eq!(server.ask(&["SHUTDOWN", "NOSAVE"]), "-ERR Errors trying to SHUTDOWN. Check logs.");
         // Switching the AOF off cancels the rewrite. Switching it on again starts a new one.
         server.ok(&["CONFIG", "SET", "appendonly", "no"]);
-        let folders = [server.folder.to_owned(), server.folder.join("appendonlydir")];
+        let dirs = [server.dir.to_owned(), server.dir.join("appendonlydir")];
         let is_base = |name: &String| name.contains("base") || name.contains("rewriteaof");
         wait_until("the rewrite has ended", SOON, || {
-            !folders.iter().any(|folder| temporary_files(folder).iter().any(is_base))
+            !dirs.iter().any(|dir| temporary_files(dir).iter().any(is_base))
         });
         assert_eq!(server.info("aof_last_bgrewrite_status"), "ok");
         server.ok(&["CONFIG", "SET", "rdb-key-save-delay", "0"]);
@@ -35,7 +35,7 @@ fn shutdown_is_refused_only_while_the_first_aof_rewrite_runs() {
         server.ok(&["SET", "b", "1"]);
         wait_for(&server, "aof_rewrite_in_progress", "0");
         shut_down(&mut server, &["SHUTDOWN"]);
-        assert_eq!(temporary_files(&server.folder.join("appendonlydir")), Vec::<String>::new());
+        assert_eq!(temporary_files(&server.dir.join("appendonlydir")), Vec::<String>::new());
         server.restart_with(&["appendonly yes"]);
         assert_eq!(server.ask(&["DBSIZE"]), "102", "{kind:?}");
     }
@@ -89,7 +89,7 @@ fn shutdown_succeeds_after_a_failed_first_aof_rewrite() {
     server.ok(&["CONFIG", "SET", "appendonly", "yes"]);
     wait_for(&server, "aof_last_bgrewrite_status", "err");
     shut_down(&mut server, &["SHUTDOWN"]);
-    assert_eq!(temporary_files(&server.folder.join("appendonlydir")), Vec::<String>::new());
+    assert_eq!(temporary_files(&server.dir.join("appendonlydir")), Vec::<String>::new());
     // The AOF before the failed rewrite is still valid.
     server.restart_with(&["appendonly yes"]);
     assert_eq!(server.ask(&["KEYS", "*"]), "b");
@@ -111,7 +111,7 @@ fn a_loading_server_shuts_down_at_once_without_saving() {
                 server.ask(&["SAVE"]);
             }
             shut_down(&mut server, &["SHUTDOWN", "NOSAVE"]);
-            let dump = fs::read(server.folder.join("dump.rdb")).ok();
+            let dump = fs::read(server.dir.join("dump.rdb")).ok();
             for by_signal in [true, false] {
                 server.launch_with(&LOADS_SLOWLY);
                 wait_until("the server is loading", SOON, || {
@@ -124,7 +124,7 @@ fn a_loading_server_shuts_down_at_once_without_saving() {
                     shut_down(&mut server, &["SHUTDOWN", "SAVE"]);
                 }
                 assert!(begun.elapsed() < Duration::from_secs(8), "{kind:?}");
-                assert!(dump == fs::read(server.folder.join("dump.rdb")).ok(), "dump.rdb has changed");
+                assert!(dump == fs::read(server.dir.join("dump.rdb")).ok(), "dump.rdb has changed");
             }
             server.restart();
             assert_eq!(server.ask(&["DBSIZE"]), KEYS.to_string());
@@ -140,7 +140,7 @@ fn a_replica_that_loads_its_masters_dataset_shuts_down_at_once() {
         fill_for_loading(&master, 300);
         for diskless in ["disabled", "swapdb"] {
             let mut replica = Server::start(kind, &[]);
-            fs::write(replica.folder.join("dump.rdb"), "a file to be replaced").expect("a file");
+            fs::write(replica.dir.join("dump.rdb"), "a file to be replaced").expect("a file");
             let port = master.port.to_string();
             let settings = [("key-load-delay", "40000"), ("repl-diskless-load", diskless), ("save", "900 1")];
             for (name, value) in settings {
@@ -164,20 +164,20 @@ fn shutdown_removes_temporary_files() {
         let mut server = Server::start(kind, &["rdb-key-save-delay 10000000"]);
         fill(&server, 100);
         assert_eq!(server.ask(&["BGSAVE"]), "Background saving started");
-        wait_until("a file is being written", SOON, || !temporary_files(&server.folder).is_empty());
+        wait_until("a file is being written", SOON, || !temporary_files(&server.dir).is_empty());
         shut_down(&mut server, &["SHUTDOWN", "NOSAVE"]);
-        assert_eq!(temporary_files(&server.folder), NONE, "{kind:?}");
+        assert_eq!(temporary_files(&server.dir), NONE, "{kind:?}");
 
         server.restart_with(&["appendonly yes"]);
-        let folder = server.folder.join("appendonlydir");
+        let dir = server.dir.join("appendonlydir");
         fill(&server, 100);
         let started = "Background append only file rewriting started";
         assert_eq!(server.ask(&["BGREWRITEAOF"]), started);
         let is_writing =
-            || !temporary_files(&server.folder).is_empty() || !temporary_files(&folder).is_empty();
+            || !temporary_files(&server.dir).is_empty() || !temporary_files(&dir).is_empty();
         wait_until("a file is being written", SOON, is_writing);
         shut_down(&mut server, &["SHUTDOWN"]);
-        assert_eq!([temporary_files(&server.folder), temporary_files(&folder)], [NONE, NONE]);
+        assert_eq!([temporary_files(&server.dir), temporary_files(&dir)], [NONE, NONE]);
         server.restart_with(&["appendonly yes"]);
         assert_eq!(server.ask(&["DBSIZE"]), "100");
     }
@@ -189,7 +189,7 @@ fn a_server_with_a_small_stack_saves_and_shuts_down() {
         let mut server = Server::start_after("ulimit -s 32", kind, &["save 900 1"]);
         fill(&server, 100);
         assert_eq!(server.terminate(), Some(0), "{kind:?}:\n{}", server.log());
-        assert!(server.folder.join("dump.rdb").exists());
+        assert!(server.dir.join("dump.rdb").exists());
     }
 }
 

@@ -1,6 +1,6 @@
 //! Starting a server: configurations that both Balas and stock Redis refuse, and the errors they print.
 
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::process::Process;
 use balas_tests::server::{Kind, Server, both, free_port};
 use balas_tests::wait::{SOON, wait_until};
@@ -22,12 +22,12 @@ impl End {
 }
 
 /// Runs a server that is expected to end by itself, in this folder.
-fn run(kind: Kind, folder: &TempFolder, args: &[&str]) -> End {
-    run_command(Command::new(kind.program()).args(args), folder)
+fn run(kind: Kind, dir: &TempDir, args: &[&str]) -> End {
+    run_command(Command::new(kind.program()).args(args), dir)
 }
 
-fn run_command(command: &mut Command, folder: &TempFolder) -> End {
-    let output = Process::run(command.current_dir(folder), "");
+fn run_command(command: &mut Command, dir: &TempDir) -> End {
+    let output = Process::run(command.current_dir(dir), "");
     let [out, err] = [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into());
     End { code: output.status.code(), out, err }
 }
@@ -40,12 +40,12 @@ fn both_refuse(args: &[&str], texts: &[&str]) {
 fn refuse(kinds: &[Kind], args: &[&str], texts: &[&str]) {
     let port = free_port().to_string();
     for &kind in kinds {
-        let folder = TempFolder::new();
-        fs::write(folder.file("file"), "").expect("a file");
+        let dir = TempDir::new();
+        fs::write(dir.file("file"), "").expect("a file");
         let with_port = [args, &["--port", &port]].concat();
         // Some cases choose the port themselves.
         let args = if args.contains(&"--port") { args } else { &with_port };
-        let end = run(kind, &folder, args);
+        let end = run(kind, &dir, args);
         assert_eq!(end.code, Some(1), "{kind:?}: {args:?}: {}", end.output());
         for text in texts {
             assert!(end.output().contains(text), "{kind:?}: {args:?}: no {text:?} in\n{}", end.output());
@@ -80,13 +80,13 @@ fn two_nodes_cannot_use_the_same_nodes_conf() {
         node.restart();
         let id = node.id();
         let port = free_port().to_string();
-        let folder = TempFolder::new();
-        let dir = node.folder.display().to_string();
+        let dir = TempDir::new();
+        let dir = node.dir.display().to_string();
         // Stock Redis loses the lock when it replaces the file.
         let rounds = if first == Kind::Balas { 2 } else { 1 };
         for round in 0..rounds {
             let args = ["--port", &port, "--dir", &dir, "--cluster-enabled", "yes"];
-            let end = run(second, &folder, &args);
+            let end = run(second, &dir, &args);
             let text = "Sorry, the cluster configuration file nodes.conf is already used by a different \
                 Redis Cluster node.";
             assert_eq!(end.code, Some(1), "round {round}: {}", end.output());
@@ -94,7 +94,7 @@ fn two_nodes_cannot_use_the_same_nodes_conf() {
             node.ok(&["CLUSTER", "SAVECONFIG"]);
             // A save in the background may follow, with a temporary file of its own.
             wait_until("no temporary file is left", SOON, || {
-                let files = fs::read_dir(&node.folder).expect("the folder").flatten();
+                let files = fs::read_dir(&node.dir).expect("the folder").flatten();
                 let names = files.map(|file| file.file_name().to_string_lossy().into_owned());
                 names.filter(|name| name.starts_with("nodes")).eq(["nodes.conf"])
             });
@@ -137,9 +137,9 @@ fn a_server_without_a_listening_socket_does_not_start() {
 fn a_too_low_limit_of_open_files_is_reported() {
     let port = free_port().to_string();
     for kind in both() {
-        let folder = TempFolder::new();
+        let dir = TempDir::new();
         let line = format!("ulimit -n 20; exec '{}' --port {port}", kind.program().display());
-        let end = run_command(Command::new("sh").args(["-c", &line]), &folder);
+        let end = run_command(Command::new("sh").args(["-c", &line]), &dir);
         assert_eq!(end.code, Some(1), "{}", end.output());
         let advises = |line: &str| line.contains("'ulimit -n'") && line.contains(" 10032");
         assert!(end.output().lines().any(advises), "{kind:?}: {}", end.output());
@@ -164,10 +164,10 @@ fn a_failed_start_has_exit_code_1_even_if_the_error_cannot_be_printed() {
     for kind in both() {
         for streams in ["2>&-", "2>/dev/full", ">&- 2>&-", ">/dev/full 2>/dev/full"] {
             for args in ["--port nonsense", "--dir /nowhere", "--help"] {
-                let folder = TempFolder::new();
+                let dir = TempDir::new();
                 let script = format!("exec -a redis-server \"$0\" {args} {streams}");
                 let end =
-                    run_command(Command::new("bash").arg("-c").arg(script).arg(kind.program()), &folder);
+                    run_command(Command::new("bash").arg("-c").arg(script).arg(kind.program()), &dir);
                 assert_eq!(end.code, Some(1), "{kind:?}: {args} {streams}");
             }
         }
@@ -176,26 +176,26 @@ fn a_failed_start_has_exit_code_1_even_if_the_error_cannot_be_printed() {
 
 #[test]
 fn a_file_at_the_path_of_the_unix_socket_is_kept() {
-    let folder = TempFolder::new();
-    fs::write(folder.file("file"), "content").expect("a file");
+    let dir = TempDir::new();
+    fs::write(dir.file("file"), "content").expect("a file");
     let port = free_port().to_string();
-    let end = run(Kind::Balas, &folder, &["--port", &port, "--unixsocket", &folder.file("file")]);
+    let end = run(Kind::Balas, &dir, &["--port", &port, "--unixsocket", &dir.file("file")]);
     assert_eq!(end.code, Some(1));
     assert!(
         end.output().contains("Failed opening Unix socket: bind: Address already in use"),
         "{}",
         end.output()
     );
-    assert_eq!(fs::read(folder.file("file")).expect("the file exists"), b"content");
+    assert_eq!(fs::read(dir.file("file")).expect("the file exists"), b"content");
 }
 
 #[test]
 fn an_rdb_file_that_cannot_be_opened_prevents_the_start() {
     for kind in both() {
-        let (folder, port) = (TempFolder::new(), free_port().to_string());
+        let (dir, port) = (TempDir::new(), free_port().to_string());
         // An error that occurs for root too, unlike missing permissions.
-        std::os::unix::fs::symlink("dump.rdb", folder.file("dump.rdb")).expect("a link to itself");
-        let end = run(kind, &folder, &["--port", &port]);
+        std::os::unix::fs::symlink("dump.rdb", dir.file("dump.rdb")).expect("a link to itself");
+        let end = run(kind, &dir, &["--port", &port]);
         assert_eq!(end.code, Some(1), "{kind:?}: {}", end.output());
         assert!(end.output().contains("Too many levels of symbolic links"), "{}", end.output());
     }
@@ -206,10 +206,10 @@ fn a_node_whose_bus_port_is_in_use_does_not_start() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let bus_port = listener.local_addr().expect("an address").port().to_string();
     for kind in both() {
-        let (folder, port) = (TempFolder::new(), free_port().to_string());
+        let (dir, port) = (TempDir::new(), free_port().to_string());
         let args =
             ["--port", &port, "--bind", "127.0.0.1", "--cluster-enabled", "yes", "--cluster-port", &bus_port];
-        let end = run(kind, &folder, &args);
+        let end = run(kind, &dir, &args);
         assert_eq!(end.code, Some(1));
         assert!(!end.output().contains("Ready to accept connections"), "{kind:?}: {}", end.output());
     }
@@ -240,9 +240,9 @@ fn an_error_in_redis_conf_is_reported_with_its_line() {
     ] {
         for kind in both() {
             let shown = if kind == Kind::Balas { shown } else { line };
-            let folder = TempFolder::new();
-            fs::write(folder.file("conf"), format!("# first\n{line}\n")).expect("a file");
-            let end = run(kind, &folder, &["conf"]);
+            let dir = TempDir::new();
+            fs::write(dir.file("conf"), format!("# first\n{line}\n")).expect("a file");
+            let end = run(kind, &dir, &["conf"]);
             assert_eq!(end.code, Some(1), "{}", end.output());
             for text in [HEADER, "at line 2\n", &format!(">>> '{shown}'\n"), reason] {
                 assert!(end.err.contains(text), "{kind:?}: no {text:?} in {}", end.err);
@@ -274,23 +274,23 @@ fn acl_rules_use_the_original_names_of_renamed_commands() {
 #[test]
 fn options_that_start_no_server_work_as_in_stock() {
     for kind in both() {
-        let folder = TempFolder::new();
-        let end = run_command(Command::new(kind.program()).arg0("redis-server").arg("--help"), &folder);
+        let dir = TempDir::new();
+        let end = run_command(Command::new(kind.program()).arg0("redis-server").arg("--help"), &dir);
         assert_eq!((end.code, end.out.as_str()), (Some(1), ""), "{kind:?}");
         assert!(end.err.contains("--test-memory <megabytes>") && end.err.contains("--check-system"));
 
-        let end = run(kind, &folder, &["--check-system"]);
+        let end = run(kind, &dir, &["--check-system"]);
         assert!(matches!(end.code, Some(0 | 1)), "{}", end.output());
         for name in ["slow-clocksource", "xen-clocksource", "overcommit", "THP"] {
             assert!(end.out.contains(&format!("[{name}]...")), "{kind:?}: {}", end.out);
         }
         assert_eq!(end.out.contains("WARNING:"), end.code == Some(1), "{}", end.out);
 
-        let end = run(kind, &folder, &["--test-memory"]);
+        let end = run(kind, &dir, &["--test-memory"]);
         assert_eq!(end.code, Some(1));
         assert!(end.err.contains("in megabytes"), "{}", end.err);
 
-        let end = run(kind, &folder, &["--test-memory", "1"]);
+        let end = run(kind, &dir, &["--test-memory", "1"]);
         assert_eq!(end.code, Some(0), "{}", end.err);
         assert!(end.out.contains("Your memory passed this test."), "{kind:?}");
     }

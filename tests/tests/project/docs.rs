@@ -13,8 +13,8 @@ pub(super) fn read(path: &Path) -> String {
 }
 
 /// The pages in a folder and its subfolders.
-pub(super) fn pages_in(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
+pub(super) fn pages_in(dir: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
     let mut pages = Vec::new();
     for path in entries.map(|entry| entry.expect("an entry").path()) {
         if path.is_dir() {
@@ -50,7 +50,7 @@ fn quoted(text: &str) -> impl Iterator<Item = &str> {
 
 /// Whether a text is a path in this repository, and not one in the data folder of a server.
 fn is_path(word: &str) -> bool {
-    const FOLDERS: &[&str] = &[
+    const DIRS: &[&str] = &[
         "src",
         "protocol",
         "json",
@@ -66,7 +66,7 @@ fn is_path(word: &str) -> bool {
         "deploy",
         "docs",
     ];
-    let named_here = word.split_once('/').is_some_and(|(folder, _)| FOLDERS.contains(&folder));
+    let named_here = word.split_once('/').is_some_and(|(dir, _)| DIRS.contains(&dir));
     !word.contains([' ', '*']) && (named_here || word.contains('/') && word.ends_with(".rs"))
 }
 

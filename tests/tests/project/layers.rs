@@ -72,9 +72,9 @@ fn a_module_uses_only_the_modules_above_it() {
             let name = if order.contains(&name) { name } else { exporter(&text, name)? };
             order.iter().position(|module| *module == name)
         };
-        let folder = root.parent().expect("a folder");
+        let dir = root.parent().expect("a folder");
         for path in &files {
-            let inside = path.strip_prefix(folder).expect("it was found there").with_extension("");
+            let inside = path.strip_prefix(dir).expect("it was found there").with_extension("");
             let Some(own) = inside.iter().next().and_then(|first| place(first.to_str()?)) else { continue };
             let file = path.strip_prefix(top).expect("it was found there").display().to_string();
             let used = used_modules(&fs::read_to_string(path).expect("text")).into_iter();

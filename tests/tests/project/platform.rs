@@ -30,10 +30,10 @@ const LINUX_ONLY: &[&str] = &[
 
 #[test]
 fn only_the_platform_crate_has_linux_only_code() {
-    let is_in = |file: &std::path::Path, folder: &str| file.starts_with(root().join(folder));
+    let is_in = |file: &std::path::Path, dir: &str| file.starts_with(root().join(dir));
     let roots = packages().into_iter().flat_map(|package| package.roots);
     let of_program = roots.filter(|file| {
-        file.parent().is_some_and(|folder| folder.ends_with("src"))
+        file.parent().is_some_and(|dir| dir.ends_with("src"))
             && !is_in(file, "tests")
             && !is_in(file, "bench")
     });

@@ -40,8 +40,8 @@ pub(super) fn sources(root: &Path) -> Vec<PathBuf> {
     if root.ends_with("build.rs") { vec![root.to_owned()] } else { below(root.parent().expect("a folder")) }
 }
 
-fn below(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
+fn below(dir: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).expect("a folder").map(|entry| entry.expect("an entry").path());
     let files = entries.flat_map(|path| if path.is_dir() { below(&path) } else { vec![path] });
     files.filter(|path| path.extension().is_some_and(|end| end == "rs")).collect()
 }

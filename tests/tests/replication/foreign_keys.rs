@@ -14,7 +14,7 @@ fn insert_dump(node: &Server, keys: &[&str]) {
     let source = Server::start(Kind::Balas, &[]);
     keys.iter().for_each(|key| source.ok(&["SET", key, "1"]));
     source.ok(&["SAVE"]);
-    fs::rename(source.folder.join("dump.rdb"), node.folder.join("dump.rdb")).unwrap();
+    fs::rename(source.dir.join("dump.rdb"), node.dir.join("dump.rdb")).unwrap();
 }
 
 #[test]
@@ -24,7 +24,7 @@ fn a_master_preserves_its_files_once_and_deletes_the_keys_of_other_masters() {
     let node = &mut cluster.nodes[0];
     node.kill();
     insert_dump(node, &["a", "c"]);
-    fs::write(node.folder.join("this-backup-is-right"), "").unwrap();
+    fs::write(node.dir.join("this-backup-is-right"), "").unwrap();
     assert_refuses_to_start(node, "appendonly no", "all loaded keys belong to other shards");
 
     insert_dump(node, &["a", "b", "c"]);

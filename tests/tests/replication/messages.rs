@@ -33,7 +33,7 @@ fn received(subscriber: &mut Client, master: &Server) -> Vec<String> {
 }
 
 fn aof_text(server: &Server) -> String {
-    let files = fs::read_dir(server.folder.join("appendonlydir")).unwrap();
+    let files = fs::read_dir(server.dir.join("appendonlydir")).unwrap();
     files
         .map(|file| String::from_utf8_lossy(&fs::read(file.unwrap().path()).unwrap()).to_uppercase())
         .collect()
@@ -123,7 +123,7 @@ fn the_messages_in_the_aof_of_an_earlier_release_are_not_sent() {
     for line in ["PUBLISH news 1", "MULTI", "SET k 1", "PUBLISH news 2", "EXEC"] {
         encode(&line.split(' ').collect::<Vec<_>>(), &mut aof);
     }
-    fs::write(server.folder.join("appendonly.aof"), aof).unwrap();
+    fs::write(server.dir.join("appendonly.aof"), aof).unwrap();
     server.restart();
     let mut subscriber = subscribe(&server);
     server.ok(&["DEBUG", "LOADAOF"]);

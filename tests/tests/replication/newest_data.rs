@@ -84,7 +84,7 @@ fn a_replica_that_was_reset_gets_all_keys_again() {
 #[test]
 fn a_restore_survives_a_crash_before_the_replica_has_copied_it() {
     let mut shard = Shard::in_cluster(NO_TIMEOUT_MS, SAVES);
-    let (backup, dump) = (shard.first.folder.join("backup"), shard.first.folder.join("dump.rdb"));
+    let (backup, dump) = (shard.first.dir.join("backup"), shard.first.dir.join("dump.rdb"));
     shard.first.ok(&["SAVE"]);
     fs::copy(&dump, &backup).expect("a dump");
     shard.first.call(&["RENAME", "{b}old", "{b}wrong"]);
@@ -92,7 +92,7 @@ fn a_restore_survives_a_crash_before_the_replica_has_copied_it() {
     shard.second.terminate();
     shard.first.terminate();
     fs::rename(&backup, &dump).expect("the backup");
-    fs::write(shard.first.folder.join("this-backup-is-right"), "").expect("the mark");
+    fs::write(shard.first.dir.join("this-backup-is-right"), "").expect("the mark");
     shard.first.restart();
     wait_until_writable(&shard.first, "{b}old");
     wait_until("it has saved", SOON, || shard.first.info("rdb_saves") == "1");
@@ -156,7 +156,7 @@ fn a_master_does_not_take_its_role_back_from_a_successor_that_has_served_for_lon
 fn a_backup_on_a_replaced_master_is_kept_aside_unless_it_is_marked_as_right() {
     balas_tests::missing::needs_linux_build("fast failover");
     in_both(SHORT_TIMEOUT_MS, SAVES, |mut shard| {
-        let (backup, dump) = (shard.first.folder.join("backup"), shard.first.folder.join("dump.rdb"));
+        let (backup, dump) = (shard.first.dir.join("backup"), shard.first.dir.join("dump.rdb"));
         shard.first.ok(&["SAVE"]);
         fs::copy(&dump, &backup).expect("a dump");
         shard.first.call(&["RENAME", "{b}old", "{b}wrong"]);
@@ -164,7 +164,7 @@ fn a_backup_on_a_replaced_master_is_kept_aside_unless_it_is_marked_as_right() {
             shard.first.terminate();
             wait_until("the replica takes over", SOON, || shard.second.is_master());
             fs::remove_file(&dump).and_then(|()| fs::copy(&backup, &dump)).expect("the backup");
-            let mark = shard.first.folder.join("this-backup-is-right");
+            let mark = shard.first.dir.join("this-backup-is-right");
             if is_marked {
                 fs::write(&mark, "").expect("the mark");
             }
@@ -183,8 +183,8 @@ fn a_replica_keeps_its_files_when_it_copies_a_master_with_unrelated_keys() {
     let mut shard = Shard::under_sentinel(NO_TIMEOUT_MS, "appendonly yes");
     shard.others.iter().for_each(Server::pause);
     shard.first.kill();
-    fs::remove_dir_all(shard.first.folder.join("appendonlydir")).expect("the AOF");
-    fs::remove_file(shard.first.folder.join(format!("replication-{}.state", shard.first.port)))
+    fs::remove_dir_all(shard.first.dir.join("appendonlydir")).expect("the AOF");
+    fs::remove_file(shard.first.dir.join(format!("replication-{}.state", shard.first.port)))
         .expect("the record");
     shard.second.pause();
     shard.first.restart();
@@ -203,7 +203,7 @@ fn a_shard_that_restarts_as_a_whole_keeps_its_roles_if_the_replica_is_ahead_by_m
     let mut shard = Shard::in_cluster(NO_TIMEOUT_MS, "appendonly yes\nrepl-ping-replica-period 3600");
     wait_until("the replica has an AOF", SOON, || shard.second.info("aof_rewrites") == "1");
     let increment = |node: &Server| {
-        let files = fs::read_dir(node.folder.join("appendonlydir")).expect("the AOF").flatten();
+        let files = fs::read_dir(node.dir.join("appendonlydir")).expect("the AOF").flatten();
         files.filter_map(|file| fs::read_to_string(file.path()).ok()).collect::<String>()
     };
     shard.first.ok(&["SET", "{b}old", "last"]);
@@ -254,7 +254,7 @@ fn the_file_of_a_full_sync_brings_no_keys_back_into_a_cache() {
             shard.first.call(&["RENAME", "{b}old", "{b}new"]);
             shard.assert_keys(&["{b}new"]);
             if has_taken_over {
-                let command = if shard.first.folder.join("nodes.conf").exists() {
+                let command = if shard.first.dir.join("nodes.conf").exists() {
                     (&shard.second, "CLUSTER FAILOVER")
                 } else {
                     (&shard.others[0], "SENTINEL FAILOVER m")
@@ -290,7 +290,7 @@ fn an_emptied_master_waits_for_a_replica_that_loads_for_longer_than_the_timeout(
         shard.second.ok(&["CONFIG", "REWRITE"]);
         shard.second.terminate();
         shard.first.terminate();
-        fs::remove_file(shard.first.folder.join("dump.rdb")).expect("its dump");
+        fs::remove_file(shard.first.dir.join("dump.rdb")).expect("its dump");
         shard.second.launch_with(&["key-load-delay 120000", "loading-process-events-interval-bytes 1024"]);
         wait_until("the replica loads", SOON, || shard.second.try_call(&["PING"]).is_ok());
         shard.first.restart();

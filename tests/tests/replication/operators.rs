@@ -4,7 +4,7 @@ use super::shard::{
     NO_TIMEOUT_MS, SAVES, SHORT_TIMEOUT_MS, Shard, in_both, kept_keys, record, wait_until_writable,
 };
 use balas_tests::cluster::Cluster;
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::output::{assert_output, text};
 use balas_tests::sentinel::{Group, launch};
 use balas_tests::server::{Kind, Server};
@@ -49,10 +49,10 @@ fn copy_files(from: &Path, to: &Path) {
     }
 }
 
-fn snapshot(node: &Server) -> TempFolder {
-    let copy = TempFolder::new();
+fn snapshot(node: &Server) -> TempDir {
+    let copy = TempDir::new();
     node.ok(&["SAVE"]);
-    copy_files(&node.folder, &copy);
+    copy_files(&node.dir, &copy);
     copy
 }
 
@@ -60,8 +60,8 @@ fn insert_dump(node: &Server, key: &str) {
     let source = Server::start(Kind::Balas, &[]);
     source.ok(&["SET", key, "1"]);
     source.ok(&["SAVE"]);
-    let _ = fs::remove_file(node.folder.join("dump.rdb"));
-    fs::copy(source.folder.join("dump.rdb"), node.folder.join("dump.rdb")).unwrap();
+    let _ = fs::remove_file(node.dir.join("dump.rdb"));
+    fs::copy(source.dir.join("dump.rdb"), node.dir.join("dump.rdb")).unwrap();
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn a_dump_with_only_functions_is_an_import() {
     source.ok(&["SAVE"]);
     shard.second.wait_until_in_sync(&shard.first);
     shard.first.terminate();
-    fs::copy(source.folder.join("dump.rdb"), shard.first.folder.join("dump.rdb")).unwrap();
+    fs::copy(source.dir.join("dump.rdb"), shard.first.dir.join("dump.rdb")).unwrap();
     shard.first.restart();
     wait_until("both nodes have the library", SOON, || {
         [&shard.first, &shard.second].iter().all(|node| node.ask_line("FUNCTION LIST").contains("imported"))
@@ -126,7 +126,7 @@ fn a_second_import_does_not_overwrite_the_first_after_a_diskless_sync() {
     shard.first.restart();
     shard.assert_keys(&["{b}old"]);
     shard.first.kill();
-    fs::write(shard.first.folder.join("dump.rdb"), "another file").unwrap();
+    fs::write(shard.first.dir.join("dump.rdb"), "another file").unwrap();
     assert_eq!(kept_keys(&shard.first, SAVES), ["{b}imported"]);
 }
 
@@ -137,7 +137,7 @@ fn a_master_that_was_rolled_back_keeps_its_files_and_logs_how_they_come_back() {
         shard.first.call(&["RENAME", "{b}old", "{b}wrong"]);
         shard.second.wait_until_in_sync(&shard.first);
         shard.first.terminate();
-        copy_files(&copy, &shard.first.folder);
+        copy_files(&copy, &shard.first.dir);
         shard.first.restart();
         wait_until("the replica wins", SOON, || shard.first.is_linked());
         shard.assert_keys(&["{b}wrong"]);
@@ -164,7 +164,7 @@ fn a_shard_that_is_rolled_back_across_a_failover_finds_a_master() {
     });
     for (node, copy) in [&mut shard.first, &mut shard.second].into_iter().zip(&copies) {
         node.terminate();
-        copy_files(copy, &node.folder);
+        copy_files(copy, &node.dir);
     }
     shard.first.restart();
     shard.second.restart();
@@ -179,7 +179,7 @@ fn a_shard_that_is_rolled_back_across_a_failover_finds_a_master() {
 fn a_clone_does_not_take_the_place_of_a_node_that_answers() {
     let shard = Shard::in_cluster(NO_TIMEOUT_MS, SAVES);
     let mut clone = Server::new(Kind::Balas, &["cluster-enabled yes"]);
-    fs::copy(shard.first.folder.join("nodes.conf"), clone.folder.join("nodes.conf")).unwrap();
+    fs::copy(shard.first.dir.join("nodes.conf"), clone.dir.join("nodes.conf")).unwrap();
     clone.restart();
     wait_until("the clone knows what it is", SOON, || clone.info("restart_wait") == "duplicate-id");
     let reply = clone.ask_line("SET {b}old 2");
@@ -329,8 +329,8 @@ fn a_cluster_node_without_nodes_conf_does_not_inherit_the_history_in_its_directo
     node.call(&["FUNCTION", "LOAD", "#!lua name=old\nredis.register_function('f', function() end)"]);
     node.terminate();
     assert!(!record(&node).contains("blank"));
-    fs::remove_file(node.folder.join("nodes.conf")).unwrap();
-    fs::remove_dir_all(node.folder.join("appendonlydir")).unwrap();
+    fs::remove_file(node.dir.join("nodes.conf")).unwrap();
+    fs::remove_dir_all(node.dir.join("appendonlydir")).unwrap();
     node.restart();
     node.terminate();
     insert_dump(&node, "imported");

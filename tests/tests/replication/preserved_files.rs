@@ -1,7 +1,7 @@
 //! The restore marker, and the sets of data files that a node preserves.
 
 use super::shard::{SAVES, kept_keys};
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::operate::preload;
 use balas_tests::output::{assert_output, text};
 use balas_tests::server::{Kind, Server};
@@ -34,7 +34,7 @@ const FULL_DISK: &str = r#"
 "#;
 
 fn set_path(node: &Server, suffix: &str) -> PathBuf {
-    node.folder.join(format!("replaced-data-{}{suffix}", node.port))
+    node.dir.join(format!("replaced-data-{}{suffix}", node.port))
 }
 
 /// Creates a set with a file of this size. It is superseded if it has an age.
@@ -72,7 +72,7 @@ fn node_with_marked_set(directives: &[&str]) -> Server {
 #[track_caller]
 pub(super) fn assert_refuses_to_start(node: &mut Server, directive: &str, error: &str) {
     let args = format!("check-config redis.conf --load-data --{directive}");
-    let check = Command::new(Kind::Balas.program()).args(args.split(' ')).current_dir(&node.folder).output();
+    let check = Command::new(Kind::Balas.program()).args(args.split(' ')).current_dir(&node.dir).output();
     assert_output(text(check.unwrap()), 1, error);
     node.launch_with(&[directive]);
     assert_eq!(node.wait_for_exit(), Some(1));
@@ -89,11 +89,11 @@ fn the_marker_needs_data_and_applies_to_one_start() {
         (Some(b"REDIS0011\0\x01k"), "appendonly no", "Fatal error loading the DB"),
     ] {
         if let Some(bytes) = dump {
-            fs::write(node.folder.join("dump.rdb"), bytes).unwrap();
+            fs::write(node.dir.join("dump.rdb"), bytes).unwrap();
         }
-        fs::write(node.folder.join(MARKER), "").unwrap();
+        fs::write(node.dir.join(MARKER), "").unwrap();
         assert_refuses_to_start(&mut node, directive, error);
-        assert!(!node.folder.join(MARKER).exists() && !node.folder.join("appendonlydir").exists());
+        assert!(!node.dir.join(MARKER).exists() && !node.dir.join("appendonlydir").exists());
     }
 }
 
@@ -142,7 +142,7 @@ fn a_node_keeps_three_unique_sets_and_one_superseded_set_for_a_week() {
 
 #[test]
 fn a_unique_set_is_deleted_only_if_a_save_has_failed_and_fits_without_it() {
-    let library = TempFolder::new();
+    let library = TempDir::new();
     let mut node = Server::start_after(&preload(&library, FULL_DISK), Kind::Balas, &["rdbcompression no"]);
     node.ok(&["SET", "small", &"x".repeat(10_000)]);
     node.ok(&["SAVE"]);
@@ -152,9 +152,9 @@ fn a_unique_set_is_deleted_only_if_a_save_has_failed_and_fits_without_it() {
     node.restart();
     wait_until("the superseded set is deleted", SOON, || node.info("preserved_sets") == "3");
     let sets_after_failed_save = || {
-        fs::write(node.folder.join("full"), "").unwrap();
+        fs::write(node.dir.join("full"), "").unwrap();
         assert!(node.call(&["SAVE"]).is_error());
-        fs::remove_file(node.folder.join("full")).unwrap();
+        fs::remove_file(node.dir.join("full")).unwrap();
         // This save runs after the decision, on the same thread.
         node.call(&["BGSAVE"]);
         wait_until("the save has ended", SOON, || node.info("rdb_bgsave_in_progress") == "0");

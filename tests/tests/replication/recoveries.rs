@@ -23,7 +23,7 @@ fn stop_and_insert_dump(shard: &mut Shard) {
     source.ok(&["DEBUG", "POPULATE", "1000", "{b}", "3000"]);
     source.ok(&["SAVE"]);
     shard.first.terminate();
-    fs::copy(source.folder.join("dump.rdb"), shard.first.folder.join("dump.rdb")).expect("a dump");
+    fs::copy(source.dir.join("dump.rdb"), shard.first.dir.join("dump.rdb")).expect("a dump");
 }
 
 /// Starts a node that keeps loading until [`finish_loading`].
@@ -52,7 +52,7 @@ fn a_master_keeps_its_role_while_it_loads_a_dump_for_longer_than_the_timeout() {
 fn a_recovery_overrides_a_restore_that_is_still_loading() {
     let mut shard = Shard::in_cluster(NO_TIMEOUT_MS, SAVES);
     stop_and_insert_dump(&mut shard);
-    fs::write(shard.first.folder.join("this-backup-is-right"), "").expect("the marker");
+    fs::write(shard.first.dir.join("this-backup-is-right"), "").expect("the marker");
     begin_loading(&mut shard.first);
     shard.second.ok(&["CLUSTER", "FAILOVER", "RECOVER"]);
     wait_until_writable(&shard.second, "{b}old");
@@ -66,7 +66,7 @@ fn a_restore_overrides_an_earlier_recovery() {
     let mut shard = Shard::in_cluster(NO_TIMEOUT_MS, SAVES);
     stop_and_insert_dump(&mut shard);
     shard.second.ok(&["CLUSTER", "FAILOVER", "RECOVER"]);
-    fs::write(shard.first.folder.join("this-backup-is-right"), "").expect("the marker");
+    fs::write(shard.first.dir.join("this-backup-is-right"), "").expect("the marker");
     shard.first.restart();
     wait_until("the other node has the dump", SOON, || shard.second.ask_line("DBSIZE") == "1000");
 }

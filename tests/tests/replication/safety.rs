@@ -52,7 +52,7 @@ fn form_shard(mut cluster: Cluster) -> (Server, Server, Vec<Server>) {
 }
 
 fn record_file(node: &Server) -> PathBuf {
-    node.folder.join(format!("replication-{}.state", node.port))
+    node.dir.join(format!("replication-{}.state", node.port))
 }
 
 fn wait_until_refused(replica: &Server) {
@@ -82,7 +82,7 @@ fn a_replica_keeps_its_keys_if_its_master_restarts_empty_until_an_operator_accep
 fn a_replica_keeps_writes_that_a_crash_has_lost_but_follows_a_restored_backup() {
     for (is_crash, is_restored) in [(true, false), (false, false), (false, true)] {
         let (mut master, replica, _paused) = shard(Kind::Balas);
-        let (backup, dump) = (master.folder.join("backup"), master.folder.join("dump.rdb"));
+        let (backup, dump) = (master.dir.join("backup"), master.dir.join("dump.rdb"));
         master.ok(&["SAVE"]);
         std::fs::copy(&dump, &backup).unwrap();
         master.ok(&["SET", "{b}old", "2"]);
@@ -257,7 +257,7 @@ fn a_killed_replica_starts_with_the_snapshot_that_it_has_received() {
     replica.kill();
     replica.restart();
     assert_eq!(replica.call(&["KEYS", "*"]).texts(), ["in-snapshot"]);
-    assert!(!replica_of(&master, &["rdb-del-sync-files yes"]).folder.join("dump.rdb").exists());
+    assert!(!replica_of(&master, &["rdb-del-sync-files yes"]).dir.join("dump.rdb").exists());
 }
 
 #[test]
@@ -359,7 +359,7 @@ fn write_to_db_3(master: &Server, text: &str) {
 }
 
 fn increment(node: &Server) -> PathBuf {
-    let files = std::fs::read_dir(node.folder.join("appendonlydir")).expect("the AOF").flatten();
+    let files = std::fs::read_dir(node.dir.join("appendonlydir")).expect("the AOF").flatten();
     files
         .map(|file| file.path())
         .filter(|path| path.to_string_lossy().ends_with("incr.aof"))

@@ -55,7 +55,7 @@ impl Shard {
     }
 
     pub(super) fn is_in_cluster(&self) -> bool {
-        self.first.folder.join("nodes.conf").exists()
+        self.first.dir.join("nodes.conf").exists()
     }
 
     /// Saves the master's data, kills it, and waits for the fast failover.
@@ -89,7 +89,7 @@ pub(super) fn in_both(timeout_ms: u32, directive: &str, test: impl Fn(Shard) + S
 }
 
 pub(super) fn record(node: &Server) -> String {
-    fs::read_to_string(node.folder.join(format!("replication-{}.state", node.port))).unwrap_or_default()
+    fs::read_to_string(node.dir.join(format!("replication-{}.state", node.port))).unwrap_or_default()
 }
 
 pub(super) fn wait_until_writable(node: &Server, key: &str) {
@@ -100,7 +100,7 @@ pub(super) fn wait_until_writable(node: &Server, key: &str) {
 
 /// Returns the keys in the files that a node has kept.
 pub(super) fn kept_keys(node: &Server, directive: &str) -> Vec<String> {
-    let kept = node.folder.join(format!("replaced-data-{}", node.port));
+    let kept = node.dir.join(format!("replaced-data-{}", node.port));
     assert!(node.log().contains(&format!("Its old files are kept in {}", kept.display())), "{}", node.log());
     let mut reader = Server::new(Kind::Balas, &[directive]);
     reader.restart_with(&[&format!("dir {}", kept.display())]);

@@ -1,7 +1,7 @@
 //! Masters whose process runs, but cannot serve: who replaces them, and what their clients see.
 
 use balas_tests::cluster::Cluster;
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::http::{get, open_port};
 use balas_tests::operate::{preload, wait_for};
 use balas_tests::sentinel::Group;
@@ -35,8 +35,8 @@ const STUCK: &str = "600000000";
 fn cluster(directives: &[&str]) -> Cluster {
     let common =
         ["bind 127.0.0.1", "cluster-enabled yes", "cluster-node-timeout 1500", "repl-diskless-sync-delay 0"];
-    let folder = TempFolder::new();
-    let (library, directives) = (preload(&folder, BAD_DISK), [&common, directives].concat());
+    let dir = TempDir::new();
+    let (library, directives) = (preload(&dir, BAD_DISK), [&common, directives].concat());
     let nodes = (0..4).map(|_| Server::start_after(&library, Kind::Balas, &directives)).collect();
     let cluster = Cluster { nodes };
     cluster.form(3);
@@ -44,7 +44,7 @@ fn cluster(directives: &[&str]) -> Cluster {
 }
 
 fn set_disk(server: &Server, state: &str, is_on: bool) {
-    let flag = server.folder.join(state);
+    let flag = server.dir.join(state);
     if is_on { fs::write(flag, "") } else { fs::remove_file(flag) }.expect("the flag can be changed");
 }
 
@@ -77,9 +77,9 @@ fn a_master_with_a_hung_disk_is_replaced_and_returns_as_a_replica() {
 
 #[test]
 fn a_replica_with_a_hung_disk_serves_after_its_promotion_and_stores_its_role_later() {
-    let (folder, master) = (TempFolder::new(), Server::start(Kind::Balas, &["repl-diskless-sync-delay 0"]));
+    let (dir, master) = (TempDir::new(), Server::start(Kind::Balas, &["repl-diskless-sync-delay 0"]));
     let follows = format!("replicaof 127.0.0.1 {}", master.port);
-    let replica = Server::start_after(&preload(&folder, BAD_DISK), Kind::Balas, &[&follows]);
+    let replica = Server::start_after(&preload(&dir, BAD_DISK), Kind::Balas, &[&follows]);
     wait_for(&replica, "master_link_status", "up");
     set_disk(&replica, "hung", true);
     let mut sentinel = replica.client();
@@ -89,7 +89,7 @@ fn a_replica_with_a_hung_disk_serves_after_its_promotion_and_stores_its_role_lat
     }
     replica.ok(&["SET", "key", "value"]);
     let is_stored =
-        || !fs::read_to_string(replica.folder.join("redis.conf")).expect("its file").contains("replicaof");
+        || !fs::read_to_string(replica.dir.join("redis.conf")).expect("its file").contains("replicaof");
     assert!(!is_stored());
     set_disk(&replica, "hung", false);
     wait_until("the role is stored", SOON, is_stored);

@@ -33,7 +33,7 @@ fn wait_for_reply(node: &Server, line: &str, reply: &str) {
 }
 
 fn says_intact(node: &Server) -> bool {
-    let record = node.folder.join(format!("replication-{}.state", node.port));
+    let record = node.dir.join(format!("replication-{}.state", node.port));
     fs::read_to_string(record).is_ok_and(|text| text.contains("intact"))
 }
 
@@ -287,7 +287,7 @@ fn a_node_whose_aof_was_cut_or_edited_waits_for_the_complete_copy() {
         let mut cluster = start(&["appendonly yes", "appendfsync always"]);
         wait_until("the files are intact", SOON, || [0, 3].iter().all(|n| says_intact(&cluster.nodes[*n])));
         cluster.nodes[0].ok(&["SET", KEY, "old"]);
-        let files = fs::read_dir(cluster.nodes[damaged].folder.join("appendonlydir")).unwrap();
+        let files = fs::read_dir(cluster.nodes[damaged].dir.join("appendonlydir")).unwrap();
         let paths = files.map(|file| file.unwrap().path());
         let path = paths.filter(|path| path.to_string_lossy().ends_with("incr.aof")).max().unwrap();
         let sealed = fs::read_to_string(&path).unwrap();

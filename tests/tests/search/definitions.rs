@@ -126,7 +126,7 @@ fn a_reused_node_does_not_change_the_indexes_of_its_new_cluster() {
             assert!(reused.call(&["FT._SHARD", "DIGEST", &cluster.nodes[0].id()]).is_error());
         } else {
             reused.kill();
-            std::fs::remove_file(reused.folder.join("nodes.conf")).unwrap();
+            std::fs::remove_file(reused.dir.join("nodes.conf")).unwrap();
             reused.restart();
         }
         reused.ok(&["CLUSTER", "MEET", "127.0.0.1", &cluster.nodes[0].port.to_string()]);

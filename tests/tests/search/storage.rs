@@ -1,7 +1,7 @@
 //! Indexes in files, replicas and backups.
 
 use super::{CREATE, found, run};
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::operate::wait_for;
 use balas_tests::output::text;
 use balas_tests::server::{Kind, Server};
@@ -34,7 +34,7 @@ fn balas(args: &[&str]) -> String {
 #[test]
 fn a_dump_has_the_indexes_and_stock_skips_them() {
     let mut server = Server::start(Kind::Balas, &[]);
-    let dump = server.folder.join("dump.rdb");
+    let dump = server.dir.join("dump.rdb");
     run(&mut server.client(), &format!("{CREATE}\n FT.DROPINDEX idx\n SAVE"));
     assert!(!String::from_utf8_lossy(&std::fs::read(&dump).unwrap()).contains("indexes"));
     fill(&server);
@@ -94,9 +94,9 @@ fn replicas_get_the_indexes_and_lose_their_own() {
 
 #[test]
 fn a_restore_creates_the_indexes() {
-    let (source, folder) = (Server::start_for_replication(Kind::Balas, &[]), TempFolder::new());
+    let (source, dir) = (Server::start_for_replication(Kind::Balas, &[]), TempDir::new());
     fill(&source);
-    let backup = folder.join("backup");
+    let backup = dir.join("backup");
     let backup = backup.to_str().unwrap();
     balas(&["backup", &source.address(), backup]);
     let [target, stock] = [Kind::Balas, Kind::Stock].map(|kind| Server::start(kind, &[]));
@@ -113,7 +113,7 @@ fn a_restart_and_a_full_sync_keep_the_graph_and_stock_skips_it() {
         wait_for(server, "search_unlinked_vectors", "0");
         server.ok(&["SAVE"]);
         let mut reader =
-            Reader::new(std::fs::File::open(server.folder.join("dump.rdb")).unwrap(), ReadOptions::default());
+            Reader::new(std::fs::File::open(server.dir.join("dump.rdb")).unwrap(), ReadOptions::default());
         let graph = (0..1000).find_map(|_| match reader.next().unwrap() {
             Event::Aux { name, value } if name == b"balas-graph" => Some(value.len()),
             _ => None,

@@ -1,6 +1,6 @@
 //! The audit log: what it records, and that it never delays clients.
 
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::resp::Client;
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
@@ -12,7 +12,7 @@ use std::process::Command;
 const ON: &[&str] = &["audit-log-file audit.log", "enable-protected-configs yes"];
 
 fn events_in(server: &Server, file: &str) -> Vec<Value> {
-    let text = fs::read_to_string(server.folder.join(file)).unwrap_or_default();
+    let text = fs::read_to_string(server.dir.join(file)).unwrap_or_default();
     text.lines().map(|line| serde_json::from_str(line).expect("a JSON object per line")).collect()
 }
 
@@ -87,7 +87,7 @@ fn logins_denials_and_administrative_commands_are_recorded_without_passwords() {
     );
     event(&server, "audit.log", "the last event", |event| event["object"] == "config|set");
     let events = events_in(&server, "audit.log");
-    let text = fs::read_to_string(server.folder.join("audit.log")).expect("the audit log");
+    let text = fs::read_to_string(server.dir.join("audit.log")).expect("the audit log");
     assert!(!text.contains("Zq7"), "{text}");
 
     let names: Vec<&str> = events.iter().filter_map(|event| event["event"].as_str()).collect();
@@ -179,10 +179,10 @@ fn the_audit_log_is_protected_like_other_paths() {
 
 #[test]
 fn a_server_without_its_audit_log_does_not_start() {
-    let folder = TempFolder::new();
+    let dir = TempDir::new();
     let output = Command::new(Kind::Balas.program())
         .args(["--audit-log-file", "absent/file", "--port", "0"])
-        .current_dir(&folder)
+        .current_dir(&dir)
         .output()
         .expect("the server runs");
     let text = String::from_utf8_lossy(&output.stderr);
@@ -198,7 +198,7 @@ fn a_renamed_file_is_replaced_by_a_new_one() {
     let set =
         |value: &'static str| move |event: &Value| is_command(event, &["CONFIG", "SET", "timeout", value]);
     event(&server, "audit.log", "the first event", set("1"));
-    fs::rename(server.folder.join("audit.log"), server.folder.join("audit.log.1")).expect("it exists");
+    fs::rename(server.dir.join("audit.log"), server.dir.join("audit.log.1")).expect("it exists");
     client.ok(&["CONFIG", "SET", "timeout", "2"]);
     event(&server, "audit.log", "the second event", set("2"));
     assert_eq!(events_in(&server, "audit.log").len(), 1);
@@ -222,8 +222,8 @@ fn a_replica_does_not_record_the_commands_of_its_master() {
 /// A named pipe that nobody reads is like a disk that does not answer.
 #[test]
 fn a_slow_disk_delays_no_client_and_lost_events_are_counted() {
-    let folder = TempFolder::new();
-    let pipe = folder.file("pipe");
+    let dir = TempDir::new();
+    let pipe = dir.file("pipe");
     assert!(Command::new("mkfifo").arg(&pipe).status().expect("mkfifo runs").success());
     // Opening it only for reading would wait for the server.
     let reader = fs::File::options().read(true).write(true).open(&pipe).expect("a pipe");

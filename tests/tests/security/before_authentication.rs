@@ -186,7 +186,7 @@ fn without_a_password_local_clients_are_administrators() {
 #[test]
 fn requirepass_holds_beside_an_acl_file_or_the_log_says_what_overrides_it() {
     let mut server = Server::new(Kind::Balas, &["requirepass secret", "aclfile users.acl"]);
-    let file = server.folder.join("users.acl");
+    let file = server.dir.join("users.acl");
     std::fs::write(&file, "user app on >app +@all\n").unwrap();
     server.restart();
     let mut admin = server.client();
@@ -207,7 +207,7 @@ fn requirepass_holds_beside_an_acl_file_or_the_log_says_what_overrides_it() {
 fn a_new_requirepass_replaces_the_extra_password_for_good() {
     let mut server =
         Server::new(Kind::Balas, &["requirepass first", "requirepass-extra second", "aclfile users.acl"]);
-    std::fs::write(server.folder.join("users.acl"), "").unwrap();
+    std::fs::write(server.dir.join("users.acl"), "").unwrap();
     server.restart();
     let mut admin = server.client();
     admin.ok(&["AUTH", "second"]);

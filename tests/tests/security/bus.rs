@@ -173,7 +173,7 @@ fn a_node_that_crashes_right_after_its_first_handshake_is_accepted_again() {
     old.ok(&["CLUSTER", "MEET", "127.0.0.1", &new.port.to_string()]);
     wait_until("the nodes have met", SOON, is_linked);
     new.kill();
-    assert!(new.folder.join("nodes.conf.keys").exists());
+    assert!(new.dir.join("nodes.conf.keys").exists());
     wait_until("the link is lost", SOON, || !is_linked());
     new.restart();
     wait_until("the nodes are linked again", SOON, is_linked);

@@ -248,7 +248,7 @@ fn the_aof_has_no_budget() {
     ] {
         encode(&split_line(line), &mut log);
     }
-    std::fs::write(server.folder.join("appendonly.aof"), log).unwrap();
+    std::fs::write(server.dir.join("appendonly.aof"), log).unwrap();
     server.restart();
     assert_eq!(server.ask_line("JSON.GET k $[1]"), "[1]");
     assert_eq!(server.ask_line("JSON.STRLEN copies $[-1]"), VALUE_BYTES.to_string());

@@ -63,7 +63,7 @@ fn the_digest_is_that_of_valkey() {
 fn a_changed_role_applies_to_connected_clients() {
     for change in ["ACL SETROLE all resetchannels &kept -monitor -set", "ACL LOAD"] {
         let mut server = Server::new(Kind::Balas, &["aclfile users.acl", "io-threads 2"]);
-        let path = server.folder.join("users.acl");
+        let path = server.dir.join("users.acl");
         let write =
             |rules: &str| fs::write(&path, format!("user app on nopass role=all\nrole all ~* {rules}"));
         write("&* +@all").unwrap();
@@ -86,7 +86,7 @@ fn a_changed_role_applies_to_connected_clients() {
 fn roles_are_the_same_after_a_restart() {
     for (directive, save) in [("aclfile users", "ACL SAVE"), ("include users", "CONFIG REWRITE")] {
         let mut server = Server::new(Kind::Balas, &[directive]);
-        fs::write(server.folder.join("users"), "user app role=app\nrole app +get\nrole same +set\n").unwrap();
+        fs::write(server.dir.join("users"), "user app role=app\nrole app +get\nrole same +set\n").unwrap();
         server.restart();
         for change in ["SETROLE app (~it\\x +del)", "SETROLE a=b ~it's", "DELROLE a=b => 1"] {
             expect(&mut server.client(), &format!("ACL {change}\n{save}"));
@@ -100,7 +100,7 @@ fn roles_are_the_same_after_a_restart() {
 #[test]
 fn invalid_roles_in_files_are_refused() {
     let mut running = Server::new(Kind::Balas, &["aclfile users.acl"]);
-    let path = running.folder.join("users.acl");
+    let path = running.dir.join("users.acl");
     fs::write(&path, "role old").unwrap();
     running.restart();
     for (lines, error) in [

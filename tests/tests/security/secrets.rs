@@ -1,7 +1,7 @@
 //! Passwords must not appear in logs, in the lists that other clients can read, in errors of the configuration, or in the
 //! list of processes.
 
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::process::Process;
 use balas_tests::resp::Client;
 use balas_tests::server::{Kind, Server, both, free_port};
@@ -109,9 +109,9 @@ fn passwords_in_commands_are_shown_nowhere() {
 
 /// The output of a server that is started with this configuration on standard input, and refuses it.
 fn refusal(configuration: &str, args: &[&str]) -> String {
-    let folder = TempFolder::new();
+    let dir = TempDir::new();
     let mut server = Command::new(Kind::Balas.program());
-    server.args(["-", "--port", &free_port().to_string()]).args(args).current_dir(&folder);
+    server.args(["-", "--port", &free_port().to_string()]).args(args).current_dir(&dir);
     let output = Process::run(&mut server, configuration);
     assert_eq!(output.status.code(), Some(1), "{configuration}");
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
@@ -206,7 +206,7 @@ fn the_password_for_a_cluster_command_cannot_be_seen() {
 fn files_with_passwords_keep_their_permissions() {
     let mode = |path: &str| fs::metadata(path).expect("the file").permissions().mode() & 0o777;
     let mut server = Server::new(Kind::Balas, &["requirepass Zq7"]);
-    let conf = server.folder.file("redis.conf");
+    let conf = server.dir.file("redis.conf");
     server.restart();
     let mut client = server.client();
     client.ok(&["AUTH", "Zq7"]);

@@ -100,10 +100,10 @@ fn new_certificates_are_used_without_a_restart() {
     let node = TlsServer::start(Kind::Balas, &old, &["tls-auto-reload-interval 1", "tls-auth-clients no"]);
     let serial = || node.server.info("tls_server_cert_serial");
     let first = serial();
-    let read = |authority: &Authority, name: &str| fs::read(authority.folder.join(name)).expect("a file");
-    let install = |name: &str, content: &[u8]| fs::write(old.folder.join(name), content).expect("a file");
+    let read = |authority: &Authority, name: &str| fs::read(authority.dir.join(name)).expect("a file");
+    let install = |name: &str, content: &[u8]| fs::write(old.dir.join(name), content).expect("a file");
     let trusted = [read(&old, "ca.crt"), read(&new, "ca.crt")].concat();
-    let both = old.folder.file("both.crt");
+    let both = old.dir.file("both.crt");
     fs::write(&both, trusted).expect("a file");
     let options = ["--tls".to_owned(), "--cacert".to_owned(), both];
 
@@ -130,7 +130,7 @@ fn an_expired_certificate_is_reported() {
     wait_until("the log contains a warning", SOON, || node.server.log().contains(warning));
     assert!(node.server.info_number("tls_server_cert_expires_in_seconds") < 0);
     // The client decides whether it accepts this.
-    let ca = authority.folder.file("ca.crt");
+    let ca = authority.dir.file("ca.crt");
     let refused = node.cli(&["--tls".to_owned(), "--cacert".to_owned(), ca], "", &["PING"]);
     assert!(refused.contains("certificate verify failed"), "{refused}");
 }

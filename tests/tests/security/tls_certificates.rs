@@ -1,6 +1,6 @@
 //! Unusual certificates and keys, made by the program `openssl`. A stock server shows what OpenSSL does with them.
 
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::missing::tool;
 use balas_tests::server::{BOTH, Kind, Server, free_port};
 use balas_tests::wait::{SOON, wait_until};
@@ -16,11 +16,11 @@ const CA: &str = "basicConstraints=critical,CA:TRUE";
 const NO_CA: &str = "basicConstraints=CA:FALSE";
 
 /// A folder with the root `ca`, the certificate `node` of it, and whatever a test adds.
-struct Pki(TempFolder);
+struct Pki(TempDir);
 
 impl Pki {
     fn new() -> Pki {
-        let pki = Pki(TempFolder::new());
+        let pki = Pki(TempDir::new());
         fs::write(pki.0.join("commands"), "PING\r\nQUIT\r\n").expect("a file");
         pki.issue("ca", "ca", CA);
         pki.issue("node", "ca", NO_CA);

@@ -77,7 +77,7 @@ fn a_sentinel_can_require_the_address_in_a_certificate() {
     watcher.wait_until_ready();
     wait_until("the link is refused", SOON, || watcher.log().contains(WRONG_NAME));
     authority.issue_for("node", &["127.0.0.1"]);
-    master.ok(&["CONFIG", "SET", "tls-cert-file", &authority.folder.file("node.crt")]);
+    master.ok(&["CONFIG", "SET", "tls-cert-file", &authority.dir.file("node.crt")]);
     let run_id = master.info("run_id");
     wait_until("the link is up", SOON, || watcher.ask_line("SENTINEL MASTER m").contains(&run_id));
     watcher.ok(&["SENTINEL", "CONFIG", "SET", "tls-verify-hostnames", "no"]);
@@ -98,12 +98,12 @@ fn both_sides_use_only_their_groups() {
 fn a_client_gets_the_certificate_that_it_can_verify() {
     let authority = Authority::new();
     let openssl = |line: &str| {
-        let output = tool("openssl").args(line.split(' ')).current_dir(&authority.folder).output().unwrap();
+        let output = tool("openssl").args(line.split(' ')).current_dir(&authority.dir).output().unwrap();
         String::from_utf8_lossy(&output.stdout).replace(' ', "")
     };
     openssl("req -x509 -newkey rsa:2048 -nodes -subj /CN=second -keyout alt.key -out alt.crt");
     let (server, port) = start(&authority, &["tls-auth-clients no"]);
-    let [certificate, key] = ["alt.crt", "alt.key"].map(|name| authority.folder.file(name));
+    let [certificate, key] = ["alt.crt", "alt.key"].map(|name| authority.dir.file(name));
     assert!(server.call(&["CONFIG", "SET", "tls-alt-cert-file", &certificate]).is_error());
     server.ok(&["CONFIG", "SET", "tls-alt-cert-file", &certificate, "tls-alt-key-file", &key]);
     for (options, name) in

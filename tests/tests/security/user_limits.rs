@@ -31,7 +31,7 @@ fn usage(server: &Server, name: &str) -> u64 {
 #[test]
 fn limits_are_shown_saved_and_loaded_and_users_without_them_look_as_in_stock() {
     let mut server = Server::new(Kind::Balas, &["aclfile users.acl"]);
-    std::fs::write(server.folder.join("users.acl"), "").expect("an empty file");
+    std::fs::write(server.dir.join("users.acl"), "").expect("an empty file");
     server.restart();
     let rules = "limit:ops=1000 limit:bytes=10mb limit:memory=64mb limit:connections=100 limit:cpu=25%";
     create_alice(&server, rules);

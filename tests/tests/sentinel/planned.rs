@@ -113,7 +113,7 @@ fn the_plan_warns_unless_a_sentinel_of_balas_limits_the_wait() {
 #[test]
 fn with_stock_sentinels_the_pause_outlasts_a_signal() {
     let group = Group::start(&[Kind::Balas; 2], &[Kind::Stock; 3], &[]);
-    let (master, replica, log) = (&group.servers[0], &group.servers[1], group.servers[0].folder.join("tool"));
+    let (master, replica, log) = (&group.servers[0], &group.servers[1], group.servers[0].dir.join("tool"));
     wait_for_check(&group, 0, "a failover is possible");
     let mut process = Process::with_log(&mut tool("failover", &group), &log).unwrap();
     let mut writer = master.client();

@@ -72,7 +72,7 @@ fn a_master_hands_over_directly_after_a_restart_of_its_replica() {
     assert_eq!(group.wait_for_master_after(old), 1);
     assert!(!group.servers[0].log().contains("did not promote a replica"));
     wait_until("the new master has stored its role", SOON, || {
-        let conf = std::fs::read_to_string(group.servers[1].folder.join("redis.conf")).expect("its file");
+        let conf = std::fs::read_to_string(group.servers[1].dir.join("redis.conf")).expect("its file");
         !conf.contains("replicaof")
     });
 }
@@ -113,15 +113,15 @@ fn a_restarted_master_waits_for_its_sentinels_but_not_for_ever() {
 #[test]
 fn a_replica_takes_over_from_a_master_that_has_lost_its_data() {
     std::thread::scope(|scope| {
-        for loses_folder in [false, true] {
+        for loses_dir in [false, true] {
             scope.spawn(move || {
                 let mut group = group(&[]);
                 let old = group.servers[0].port;
                 // The Sentinels miss the restart.
                 group.sentinels.iter_mut().for_each(Server::kill);
                 group.servers[0].kill();
-                if loses_folder {
-                    let record = group.servers[0].folder.join(format!("replication-{old}.state"));
+                if loses_dir {
+                    let record = group.servers[0].dir.join(format!("replication-{old}.state"));
                     std::fs::remove_file(record).expect("the master has written it");
                 }
                 group.servers[0].restart();
@@ -232,12 +232,12 @@ fn a_sentinel_knows_its_master_by_every_name_and_runs_scripts_of_its_folder() {
     let script = format!("sentinel notification-script {MASTER} notify");
     let directives = ["sentinel resolve-hostnames yes", &monitor, &script];
     let mut sentinel = Server::new(Kind::Balas, &directives);
-    let path = sentinel.folder.join("notify");
+    let path = sentinel.dir.join("notify");
     std::fs::write(&path, "#!/bin/sh\necho $1 >> called\n").expect("a script");
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o700)).expect("its owner");
     launch(&mut sentinel);
     sentinel.wait_until_ready();
-    wait_until("the script has run", SOON, || sentinel.folder.join("called").exists());
+    wait_until("the script has run", SOON, || sentinel.dir.join("called").exists());
     // A Sentinel only votes about a master that it knows.
     let question = format!("SENTINEL IS-MASTER-DOWN-BY-ADDR localhost {} 1 candidate", master.port);
     wait_until("it votes", SOON, || sentinel.ask_line(&question).contains("candidate"));

@@ -9,7 +9,7 @@ use std::process::Command;
 
 /// Removes the lines with these beginnings from the configuration file, and adds others.
 fn rewrite(node: &Server, removed: &str, added: &str) {
-    let path = node.folder.join("redis.conf");
+    let path = node.dir.join("redis.conf");
     let text = fs::read_to_string(&path).expect("its file");
     let kept = Vec::from_iter(text.lines().filter(|line| !line.starts_with(removed)));
     fs::write(path, format!("{}\n{added}\n", kept.join("\n"))).expect("its file");
@@ -21,7 +21,7 @@ fn stopped_after_failover(has_new_servers: bool, has_new_sentinels: bool) -> Gro
     let mut group = Group::start_with(&[Kind::Balas; 2], &["appendonly yes"], &[Kind::Balas; 3], &settings);
     group.wait_for_early_failover();
     let first = group.servers[0].port;
-    let record = group.servers[0].folder.join(format!("replication-{first}.state"));
+    let record = group.servers[0].dir.join(format!("replication-{first}.state"));
     wait_until("the master has recorded its replica", SOON, || {
         fs::read_to_string(&record).is_ok_and(|text| text.contains("replicas=1"))
     });

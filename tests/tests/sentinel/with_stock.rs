@@ -184,7 +184,7 @@ fn all_settings_survive_the_change_to_a_stock_sentinel_and_back() {
         "user alice on >secret ~* &* +@all",
     ];
     let mut server = Server::new(Kind::Balas, &directives);
-    let path = server.folder.join("redis.conf");
+    let path = server.dir.join("redis.conf");
     // Without quotes, which only stock writes around every text, and sorted, because the order of masters differs.
     let mut sentinel_lines = |kind| {
         server.kind = kind;
@@ -230,7 +230,7 @@ fn invalid_and_unwritable_files_are_refused() {
     }
     // A folder cannot be written like a file.
     let mut server = Server::new(Kind::Balas, &[]);
-    let path = server.folder.join("redis.conf");
+    let path = server.dir.join("redis.conf");
     std::fs::remove_file(&path).expect("it exists");
     std::fs::create_dir(&path).expect("the name is free");
     launch(&mut server);
@@ -261,8 +261,8 @@ fn settings_that_two_clients_change_at_once_are_all_stored() {
 fn a_sentinel_continues_while_its_file_cannot_be_saved() {
     let mut group = Group::start(&[Kind::Balas; 3], &[Kind::Balas], &[]);
     group.wait_for_early_failover();
-    let path = group.sentinels[0].folder.join("redis.conf");
-    let other = group.sentinels[0].folder.join("moved");
+    let path = group.sentinels[0].dir.join("redis.conf");
+    let other = group.sentinels[0].dir.join("moved");
     std::fs::rename(&path, &other).expect("it exists");
     std::fs::create_dir(&path).expect("the name is free");
     let reply = group.sentinels[0].ask(&["SENTINEL", "SET", MASTER, "parallel-syncs", "2"]);
@@ -282,8 +282,8 @@ fn a_sentinel_continues_while_its_file_cannot_be_saved() {
 #[test]
 fn scripts_are_run_with_events_and_a_hanging_one_is_killed() {
     use std::os::unix::fs::PermissionsExt;
-    let folder = balas_tests::folder::TempFolder::new();
-    let (script, output) = (folder.join("script"), folder.join("output"));
+    let dir = balas_tests::dir::TempDir::new();
+    let (script, output) = (dir.join("script"), dir.join("output"));
     let text =
         format!("#!/bin/sh\necho \"$@\" >> {}\nwhile kill -0 $PPID; do sleep 1; done\n", output.display());
     std::fs::write(&script, text).expect("a script");

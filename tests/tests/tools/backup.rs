@@ -3,7 +3,7 @@
 use super::manager::{balas, command};
 use balas_tests::cluster::{Cluster, start_migration};
 use balas_tests::dataset::{Dataset, assert_same, cluster_dataset, dataset, fill, fill_server};
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::load::Router;
 use balas_tests::operate::wait_for;
 use balas_tests::output::{assert_output, text};
@@ -82,7 +82,7 @@ impl Drop for SetAtEnd<'_> {
 
 #[test]
 fn a_backup_under_writes_is_of_one_moment_and_fits_other_clusters() {
-    let (cluster, folder) = (Cluster::of_six(&[]), TempFolder::new());
+    let (cluster, dir) = (Cluster::of_six(&[]), TempDir::new());
     let expected = fill_cluster(&cluster, 12);
     assert_eq!(ORDERED.map(|key| cluster.owner_of(key)), [0, 1, 2]);
     cluster.nodes[..3]
@@ -103,7 +103,7 @@ fn a_backup_under_writes_is_of_one_moment_and_fits_other_clusters() {
             let line = format!(
                 "backup {} {}{options}",
                 cluster.nodes[4].address(),
-                folder.file(&number.to_string())
+                dir.file(&number.to_string())
             );
             assert_output(balas(&line), 0, "The snapshot is consistent across shards");
         }
@@ -111,7 +111,7 @@ fn a_backup_under_writes_is_of_one_moment_and_fits_other_clusters() {
     assert!(cluster.nodes[3..].iter().any(|replica| replica.info_number("sync_full") > 0));
     let mut all = Dataset::new();
     for number in 0..6 {
-        all = restored(&folder.file(&number.to_string()));
+        all = restored(&dir.file(&number.to_string()));
         let [first, second, third] = ORDERED.map(|key| all[key].value.to_string().parse::<u64>().unwrap());
         assert!(first >= second && second >= third && third + 1 >= first, "{first}, {second}, {third}");
     }
@@ -119,7 +119,7 @@ fn a_backup_under_writes_is_of_one_moment_and_fits_other_clusters() {
     unchanged.retain(|key, _| !ORDERED.contains(&key.as_str()));
     assert_same("the backup", &expected, &unchanged);
 
-    let last = folder.file("5");
+    let last = dir.file("5");
     assert_output(balas(&format!("backup --verify {last}")), 0, &format!("intact: {} keys", all.len()));
     for (kind, masters) in
         [(Kind::Balas, 4), (Kind::Valkey9, 2)].into_iter().filter(|(kind, _)| kind.is_installed())
@@ -134,9 +134,9 @@ fn a_backup_under_writes_is_of_one_moment_and_fits_other_clusters() {
 
 #[test]
 fn a_killed_backup_leaves_nothing_behind_and_a_failed_node_is_replaced() {
-    let (mut cluster, folder) = (Cluster::of_six(&[]), TempFolder::new());
+    let (mut cluster, dir) = (Cluster::of_six(&[]), TempDir::new());
     let (expected, seed, directory) =
-        (fill_cluster(&cluster, 12), cluster.nodes[0].address(), folder.file("b"));
+        (fill_cluster(&cluster, 12), cluster.nodes[0].address(), dir.file("b"));
     let line = format!("backup {seed} {directory}");
     let start_slowly = |cluster: &Cluster| {
         let slow = [&cluster.nodes[1], &cluster.nodes[4]];
@@ -192,29 +192,29 @@ fn writes_beyond_the_buffer_limit_do_not_end_a_backup() {
         "repl-backlog-size 16kb",
         "rdb-key-save-delay 10000000",
     ];
-    let (server, folder) = (Server::start(Kind::Balas, &limits), TempFolder::new());
+    let (server, dir) = (Server::start(Kind::Balas, &limits), TempDir::new());
     fill_server(&mut server.client(), "data", 1);
     let expected = dataset(&mut server.client());
-    let tool = Tool::start(&format!("backup {} {} --wait 0", server.address(), folder.file("b")));
+    let tool = Tool::start(&format!("backup {} {} --wait 0", server.address(), dir.file("b")));
     wait_for(&server, "repl_backlog_active", "1");
     (0..10).for_each(|_| server.ok(&["SET", "later", &"x".repeat(100_000)]));
     server.ok(&["CONFIG", "SET", "rdb-key-save-delay", "0"]);
     assert_output(tool.finish(), 0, "Saved 14 keys");
-    assert_same("the backup", &expected, &restored(&folder.file("b")));
+    assert_same("the backup", &expected, &restored(&dir.file("b")));
 }
 
 #[test]
 fn a_migration_gives_a_right_backup_or_an_error() {
-    let (cluster, folder) = (formed(Kind::Balas, 2), TempFolder::new());
+    let (cluster, dir) = (formed(Kind::Balas, 2), TempDir::new());
     let (expected, [source, target]) = (fill_cluster(&cluster, 40), [&cluster.nodes[0], &cluster.nodes[1]]);
-    let backup = |name: &str| balas(&format!("backup {} {} --wait 0", source.address(), folder.file(name)));
+    let backup = |name: &str| balas(&format!("backup {} {} --wait 0", source.address(), dir.file(name)));
     start_migration(0, source, target);
     assert_output(backup("open"), 1, "is migrating slots key by key");
-    assert_eq!(std::fs::read_dir(folder.join("open")).unwrap().count(), 0);
+    assert_eq!(std::fs::read_dir(dir.join("open")).unwrap().count(), 0);
     cluster.nodes.iter().for_each(|node| node.ok(&["CLUSTER", "SETSLOT", "0", "STABLE"]));
 
     for (number, (from, to)) in [(source, target), (target, source)].into_iter().enumerate() {
-        let directory = folder.file(&number.to_string());
+        let directory = dir.file(&number.to_string());
         let tool = Tool::start(&format!("backup {} {directory}", source.address()));
         from.ok(&["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", "0", "4000", "NODE", &to.id()]);
         assert_output(tool.finish(), 0, &format!("Saved {} keys", expected.len()));
@@ -228,26 +228,26 @@ fn a_migration_gives_a_right_backup_or_an_error() {
 
 #[test]
 fn stock_clusters_and_sentinel_groups_are_saved() {
-    let (cluster, folder) = (formed(Kind::Stock, 2), TempFolder::new());
+    let (cluster, dir) = (formed(Kind::Stock, 2), TempDir::new());
     let expected = fill_cluster(&cluster, 8);
     for (name, options) in [("together", ""), ("serial", " --one-by-one")] {
-        let line = format!("backup {} {}{options}", cluster.nodes[0].address(), folder.file(name));
+        let line = format!("backup {} {}{options}", cluster.nodes[0].address(), dir.file(name));
         assert_output(balas(&line), 0, "Each shard was saved at a different point in time");
-        assert_same(name, &expected, &restored(&folder.file(name)));
+        assert_same(name, &expected, &restored(&dir.file(name)));
     }
 
     let group = Group::start(&[Kind::Stock; 2], &[Kind::Balas], &[]);
     let sentinel = group.sentinels[0].address();
-    assert_output(balas(&format!("restore {} {sentinel}", folder.file("serial"))), 0, "is complete");
+    assert_output(balas(&format!("restore {} {sentinel}", dir.file("serial"))), 0, "is complete");
     assert_output(
-        balas(&format!("backup {sentinel} {}", folder.file("group"))),
+        balas(&format!("backup {sentinel} {}", dir.file("group"))),
         0,
         &group.servers[1].address(),
     );
-    assert_same("the group", &expected, &restored(&folder.file("group")));
+    assert_same("the group", &expected, &restored(&dir.file("group")));
 
     // The backup of one shard replaces only its own slots.
-    let (one, seed) = (folder.file("one"), cluster.nodes[1].address());
+    let (one, seed) = (dir.file("one"), cluster.nodes[1].address());
     assert_output(balas(&format!("backup {seed} {one} --only-node")), 0, "only 8192 of the 16384 slots");
     assert_output(balas(&format!("restore {one} {seed} --replace")), 0, "only 8192 of the 16384 slots");
     assert_same("the cluster", &expected, &cluster_dataset(&cluster));
@@ -255,11 +255,11 @@ fn stock_clusters_and_sentinel_groups_are_saved() {
 
 #[test]
 fn a_backup_writes_no_file_on_a_stock_server_and_needs_a_directory() {
-    let (server, folder) = (Server::start(Kind::Stock, &["repl-diskless-sync-delay 0"]), TempFolder::new());
+    let (server, dir) = (Server::start(Kind::Stock, &["repl-diskless-sync-delay 0"]), TempDir::new());
     server.ok(&["SET", "key", "1"]);
     assert_output(balas(&format!("backup {}", server.address())), 1, "specify a directory after the address");
     assert_output(
-        balas(&format!("backup -u redis://{} {}", server.address(), folder.file("b"))),
+        balas(&format!("backup -u redis://{} {}", server.address(), dir.file("b"))),
         0,
         "Saved 1 key",
     );
@@ -268,23 +268,23 @@ fn a_backup_writes_no_file_on_a_stock_server_and_needs_a_directory() {
 
 #[test]
 fn a_url_is_no_directory() {
-    let (server, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
+    let (server, dir) = (Server::start(Kind::Balas, &[]), TempDir::new());
     for line in
         ["backup NODE gs://a/b", "backup NODE file:///b", "backup --verify gs://a", "restore gs://a/b NODE"]
     {
         let mut tool = command(Kind::Balas, &line.replace("NODE", &server.address()));
         assert_output(
-            text(tool.current_dir(folder.join("")).output().unwrap()),
+            text(tool.current_dir(dir.join("")).output().unwrap()),
             1,
             "not a URL that starts with",
         );
     }
-    assert_eq!(std::fs::read_dir(folder.join("")).unwrap().count(), 0);
+    assert_eq!(std::fs::read_dir(dir.join("")).unwrap().count(), 0);
 }
 
 #[test]
 fn a_replica_without_its_master_is_saved_only_on_request() {
-    let (mut master, folder) = (Server::start_for_replication(Kind::Balas, &[]), TempFolder::new());
+    let (mut master, dir) = (Server::start_for_replication(Kind::Balas, &[]), TempDir::new());
     fill_server(&mut master.client(), "data", 1);
     let (expected, follows) = (dataset(&mut master.client()), format!("replicaof 127.0.0.1 {}", master.port));
     // The snapshot outlasts an attempt to connect.
@@ -293,12 +293,12 @@ fn a_replica_without_its_master_is_saved_only_on_request() {
     master.kill();
     wait_for(&replica, "master_link_status", "down");
     let backup = |node: &Server, options| {
-        balas(&format!("backup {} {} --wait 0{options}", node.address(), folder.file("b")))
+        balas(&format!("backup {} {} --wait 0{options}", node.address(), dir.file("b")))
     };
     assert_output(backup(&Server::start(Kind::Balas, &[&follows]), " --only-node"), 1, "NOMASTERLINK");
     assert_output(backup(&replica, ""), 1, "Pass --only-node");
     assert_output(backup(&replica, " --only-node"), 0, "may be missing recent writes");
-    assert_same("the backup", &expected, &restored(&folder.file("b")));
+    assert_same("the backup", &expected, &restored(&dir.file("b")));
 }
 
 #[test]
@@ -307,11 +307,11 @@ fn sentinels_do_not_take_a_backup_for_a_replica() {
         [Kind::Balas, Kind::Stock, Kind::Redis8, Kind::Valkey9].into_iter().filter(|kind| kind.is_installed())
     {
         let stock = if kind == Kind::Balas { Kind::Stock } else { kind };
-        let (group, folder) = (Group::start(&[kind; 2], &[Kind::Balas, stock], &[]), TempFolder::new());
+        let (group, dir) = (Group::start(&[kind; 2], &[Kind::Balas, stock], &[]), TempDir::new());
         let master = &group.servers[0];
         fill_server(&mut master.client(), "data", 1);
         master.ok(&["CONFIG", "SET", "rdb-key-save-delay", "10000000"]);
-        let tool = Tool::start(&format!("backup {} {} --from-masters", master.address(), folder.file("b")));
+        let tool = Tool::start(&format!("backup {} {} --from-masters", master.address(), dir.file("b")));
         wait_for(master, "rdb_bgsave_in_progress", "1");
         for sentinel in &group.sentinels {
             // A Sentinel asks a new master for INFO at once.

@@ -3,7 +3,7 @@
 use super::backup::Tool;
 use super::manager::balas;
 use super::mock_store::{MockStore, STALL, object_lock, refusal, response, run, tool};
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::operate::wait_for;
 use balas_tests::output::assert_output;
 use balas_tests::server::{Kind, Server};
@@ -118,7 +118,7 @@ fn stalled_at(store: &MockStore, word: &'static str, line: &str) -> Tool {
 
 #[test]
 fn sigterm_leaves_no_upload_and_no_file() {
-    let (store, server, folder) = (MockStore::default(), Server::start(Kind::Balas, &[]), TempFolder::new());
+    let (store, server, dir) = (MockStore::default(), Server::start(Kind::Balas, &[]), TempDir::new());
     server.ok(&["SET", "key", "1"]);
     let tool = stalled_at(&store, "partNumber", &format!("backup {} s3://backups/a", server.address()));
     assert_eq!(store.uploads(), 1);
@@ -128,21 +128,21 @@ fn sigterm_leaves_no_upload_and_no_file() {
 
     wait_for(&server, "rdb_bgsave_in_progress", "0");
     server.ok(&["CONFIG", "SET", "rdb-key-save-delay", "600000000"]);
-    let tool = Tool::start(&format!("backup {} {} --dated", server.address(), folder.display()));
+    let tool = Tool::start(&format!("backup {} {} --dated", server.address(), dir.display()));
     wait_for(&server, "rdb_bgsave_in_progress", "1");
     tool.signal("TERM");
     assert_output(tool.finish(), 1, "interrupted");
-    assert_eq!(folder.read_dir().unwrap().count(), 0);
+    assert_eq!(dir.read_dir().unwrap().count(), 0);
 }
 
 #[test]
 fn a_backup_that_was_killed_before_its_last_rename_can_be_repeated() {
-    let (server, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
-    let line = format!("backup {} {}", server.address(), folder.display());
+    let (server, dir) = (Server::start(Kind::Balas, &[]), TempDir::new());
+    let line = format!("backup {} {}", server.address(), dir.display());
     assert_output(balas(&line), 0, "Saved");
-    std::fs::rename(folder.join("manifest.json"), folder.join("manifest.json.partial")).unwrap();
+    std::fs::rename(dir.join("manifest.json"), dir.join("manifest.json.partial")).unwrap();
     assert_output(balas(&line), 0, "Saved");
-    std::fs::remove_file(folder.join("manifest.json")).unwrap();
+    std::fs::remove_file(dir.join("manifest.json")).unwrap();
     assert_output(balas(&line), 1, "already has shard-1.rdb");
 }
 

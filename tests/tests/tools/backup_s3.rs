@@ -4,7 +4,7 @@ use super::backup::{Tool, fill_cluster, formed};
 use super::mock_store::{object_lock, response, run, serve, tool};
 use balas_tests::certificates::Authority;
 use balas_tests::dataset::{assert_same, cluster_dataset};
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::operate::wait_for;
 use balas_tests::output::assert_output;
 use balas_tests::process::Process;
@@ -33,7 +33,7 @@ struct Store {
     port: u16,
     tls_port: u16,
     authority: Authority,
-    folder: TempFolder,
+    dir: TempDir,
 }
 
 impl Store {
@@ -41,24 +41,24 @@ impl Store {
         if missing::find(&peers().join("seaweedfs/bin/weed")).is_none() {
             missing::skip("SeaweedFS");
         }
-        let (folder, port, tls_port, authority) =
-            (TempFolder::new(), free_ports(8), free_port(), Authority::new());
+        let (dir, port, tls_port, authority) =
+            (TempDir::new(), free_ports(8), free_port(), Authority::new());
         authority.issue_for("store", &["127.0.0.1"]);
         let mut server = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/s3-server"));
-        server.env("BALAS_PEERS", peers().canonicalize().unwrap()).current_dir(&folder).args([
+        server.env("BALAS_PEERS", peers().canonicalize().unwrap()).current_dir(&dir).args([
             port.to_string(),
             format!("-s3.port.https={tls_port}"),
-            format!("-s3.cert.file={}", authority.folder.file("store.crt")),
-            format!("-s3.key.file={}", authority.folder.file("store.key")),
+            format!("-s3.cert.file={}", authority.dir.file("store.crt")),
+            format!("-s3.key.file={}", authority.dir.file("store.key")),
         ]);
-        let process = Process::with_log(&mut server, &folder.join("log")).unwrap();
-        let mut store = Store { process, port, tls_port, authority, folder };
+        let process = Process::with_log(&mut server, &dir.join("log")).unwrap();
+        let mut store = Store { process, port, tls_port, authority, dir };
         // Its parts find each other with growing pauses.
         wait_until("the bucket exists", 10 * SOON, || {
             assert!(
                 store.process.status().is_none(),
                 "{:?}",
-                std::fs::read_to_string(store.folder.join("log"))
+                std::fs::read_to_string(store.dir.join("log"))
             );
             store.file("PUT", "ready", "yes") == 201
         });
@@ -122,7 +122,7 @@ fn a_cluster_goes_through_an_unreliable_store_into_other_shards() {
 
     let mut list = tool(store.port, "backup --list --json s3://backups/ü+%20");
     list.env("AWS_ENDPOINT_URL", format!("https://127.0.0.1:{}", store.tls_port));
-    let (_, json) = run(list.env("AWS_CA_BUNDLE", store.authority.folder.join("ca.crt")));
+    let (_, json) = run(list.env("AWS_CA_BUNDLE", store.authority.dir.join("ca.crt")));
     let json: serde_json::Value = serde_json::from_str(&json).expect(&json);
     assert_output(run(list.env("AWS_SECRET_ACCESS_KEY", "wrong")), 1, "SignatureDoesNotMatch");
     assert_output(run(list.env_remove("AWS_CA_BUNDLE").arg("--wait=0")), 1, "certificate");
@@ -216,12 +216,12 @@ fn a_metadata_service_is_asked_only_on_request() {
 
 #[test]
 fn wrong_settings_are_named_and_nothing_is_written_locally() {
-    let (server, folder, port) = (Server::start(Kind::Balas, &[]), TempFolder::new(), free_port());
+    let (server, dir, port) = (Server::start(Kind::Balas, &[]), TempDir::new(), free_port());
     let backup = |url: &str| tool(port, &format!("backup {} {url} --wait 0", server.address()));
     for url in
         ["s3://", "s3:/backups", "s3://key:secret@backups", "s3://backups/../a", "s3://backups/a?region=b"]
     {
-        assert_output(run(backup(url).current_dir(&folder)), 1, "s3://BUCKET/PREFIX");
+        assert_output(run(backup(url).current_dir(&dir)), 1, "s3://BUCKET/PREFIX");
     }
     let without_scheme = format!("127.0.0.1:{port}");
     for (name, value) in
@@ -229,6 +229,6 @@ fn wrong_settings_are_named_and_nothing_is_written_locally() {
     {
         assert_output(run(backup("s3://backups").env(name, value)), 1, &format!("{name} must be"));
     }
-    assert_output(run(backup("s3://backups/a").current_dir(&folder)), 1, "Connection refused");
-    assert_eq!((folder.read_dir().unwrap().count(), server.info_number("sync_full")), (0, 0));
+    assert_output(run(backup("s3://backups/a").current_dir(&dir)), 1, "Connection refused");
+    assert_eq!((dir.read_dir().unwrap().count(), server.info_number("sync_full")), (0, 0));
 }

@@ -4,7 +4,7 @@ use super::backup::{LIBRARY, fill_cluster, formed};
 use super::diff::{STREAMS, run};
 use super::manager::balas;
 use balas_tests::dataset::{assert_same, dataset, fill_server};
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::output::assert_output;
 use balas_tests::server::{Kind, Server};
 use std::process::Command;
@@ -15,7 +15,7 @@ const MARK: &str = "so it is not point-in-time";
 fn a_scanned_backup_has_all_data_and_is_marked() {
     for kind in [Kind::Balas, Kind::Redis8, Kind::Valkey9].into_iter().filter(|kind| kind.is_installed()) {
         let (source, target) = (Server::start(kind, &[]), Server::start(Kind::Balas, &[]));
-        let (folder, from, to) = (TempFolder::new(), source.address(), target.address());
+        let (dir, from, to) = (TempDir::new(), source.address(), target.address());
         fill_server(&mut source.client(), "data", 1);
         source.call(&["FUNCTION", "LOAD", LIBRARY]);
         source.call(&["EVAL", STREAMS, "0", "stream"]);
@@ -33,12 +33,12 @@ fn a_scanned_backup_has_all_data_and_is_marked() {
             run(&source, &["XNACK stream g FAIL IDS 1 1-0"]);
         }
         run(&source, &["ACL SETUSER default -psync -sync -replconf -config -migrate"]);
-        let backup = folder.file("backup");
+        let backup = dir.file("backup");
         assert_output(balas(&format!("backup {from} {backup}")), 1, "--scan to back it up key by key");
         for line in [
             format!("backup {from} {backup} --scan"),
             format!("backup verify {backup}"),
-            format!("backup list {}", folder.display()),
+            format!("backup list {}", dir.display()),
             format!("restore {backup} {to}"),
         ] {
             assert_output(balas(&line), 0, MARK);
@@ -49,38 +49,38 @@ fn a_scanned_backup_has_all_data_and_is_marked() {
 
 #[test]
 fn a_scan_that_is_refused_anything_saves_nothing() {
-    let (server, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
+    let (server, dir) = (Server::start(Kind::Balas, &[]), TempDir::new());
     server.call(&["FUNCTION", "LOAD", LIBRARY]);
     run(&server, &["MSET own 1 other 1", "FT.CREATE index SCHEMA a TAG"]);
-    let line = format!("backup redis://some:x@{} {} --scan", server.address(), folder.file("backup"));
+    let line = format!("backup redis://some:x@{} {} --scan", server.address(), dir.file("backup"));
     for (rules, expected) in
         [("~own +@all", "the key 'other', which cannot be saved"), ("~* -function", "--keys-only")]
     {
         run(&server, &[&format!("ACL SETUSER some on >x {rules}")]);
         assert_output(balas(&line), 1, expected);
-        assert!(!folder.join("backup/manifest.json").exists());
+        assert!(!dir.join("backup/manifest.json").exists());
     }
     assert_output(
         balas(&format!("{line} --keys-only")),
         0,
         "It does not include the source's functions and search indexes",
     );
-    let line = format!("diff {} {}", folder.file("backup"), server.address());
+    let line = format!("diff {} {}", dir.file("backup"), server.address());
     assert_output(balas(&line), 2, "the backup was made without them");
 }
 
 #[test]
 fn the_gzipped_files_of_a_cluster_are_restored_and_compared() {
-    let (cluster, folder, target) =
-        (formed(Kind::Balas, 2), TempFolder::new(), Server::start(Kind::Balas, &[]));
+    let (cluster, dir, target) =
+        (formed(Kind::Balas, 2), TempDir::new(), Server::start(Kind::Balas, &[]));
     let (expected, to) = (fill_cluster(&cluster, 4), target.address());
     assert_output(
-        balas(&format!("backup {} {} --scan", cluster.nodes[1].address(), folder.display())),
+        balas(&format!("backup {} {} --scan", cluster.nodes[1].address(), dir.display())),
         0,
         MARK,
     );
-    std::fs::remove_file(folder.join("manifest.json")).unwrap();
-    let files = ["shard-1.rdb", "shard-2.rdb"].map(|name| folder.file(name));
+    std::fs::remove_file(dir.join("manifest.json")).unwrap();
+    let files = ["shard-1.rdb", "shard-2.rdb"].map(|name| dir.file(name));
     assert!(Command::new("gzip").args(&files).status().unwrap().success());
     assert_output(
         balas(&format!("restore {}.gz {}.gz {to}", files[0], files[1])),
@@ -88,9 +88,9 @@ fn the_gzipped_files_of_a_cluster_are_restored_and_compared() {
         "The restore is complete",
     );
     assert_same("the keys", &expected, &dataset(&mut target.client()));
-    assert_output(balas(&format!("diff {} {to}", folder.display())), 0, "A and B are equal");
+    assert_output(balas(&format!("diff {} {to}", dir.display())), 0, "A and B are equal");
 
-    let (file, whole) = (folder.file("cut.gz"), std::fs::read(format!("{}.gz", files[0])).unwrap());
+    let (file, whole) = (dir.file("cut.gz"), std::fs::read(format!("{}.gz", files[0])).unwrap());
     std::fs::write(&file, &whole[..whole.len() - 4]).unwrap();
     assert_output(balas(&format!("restore {file} {to} --merge")), 1, "cannot unpack");
 }

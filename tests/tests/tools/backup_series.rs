@@ -2,7 +2,7 @@
 
 use super::backup::formed;
 use super::manager::balas;
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::http;
 use balas_tests::output::assert_output;
 use balas_tests::server::{Kind, Server};
@@ -37,27 +37,27 @@ fn save(server: &Server, directory: &str, days: i64) {
 
 #[test]
 fn pruning_deletes_only_named_files_and_never_the_last_complete_backup() {
-    let ([server, other], folder) = ([(); 2].map(|()| Server::start(Kind::Balas, &[])), TempFolder::new());
+    let ([server, other], dir) = ([(); 2].map(|()| Server::start(Kind::Balas, &[])), TempDir::new());
     for (name, days) in [("a", 9), ("b", 8), ("c", 7), ("d", 5), ("e", 3), ("cut", 2), ("unfinished", 1)] {
-        save(&server, &folder.file(name), days);
+        save(&server, &dir.file(name), days);
     }
-    save(&other, &folder.file("other"), 20);
+    save(&other, &dir.file("other"), 20);
     // As after an interrupted pruning.
-    fs::remove_file(folder.join("a/shard-1.rdb")).unwrap();
+    fs::remove_file(dir.join("a/shard-1.rdb")).unwrap();
     // The lease of a killed restore has expired.
-    fs::write(folder.join("c/in-use-ab-1000"), "").unwrap();
-    fs::write(folder.join("b/notes"), "mine").unwrap();
-    fs::write(folder.join("cut/shard-1.rdb"), "REDIS").unwrap();
-    fs::remove_file(folder.join("unfinished/manifest.json")).unwrap();
-    std::os::unix::fs::symlink("e", folder.join("link")).unwrap();
-    let run = |options: &str| balas(&format!("backup {} {options}", folder.display()));
+    fs::write(dir.join("c/in-use-ab-1000"), "").unwrap();
+    fs::write(dir.join("b/notes"), "mine").unwrap();
+    fs::write(dir.join("cut/shard-1.rdb"), "REDIS").unwrap();
+    fs::remove_file(dir.join("unfinished/manifest.json")).unwrap();
+    std::os::unix::fs::symlink("e", dir.join("link")).unwrap();
+    let run = |options: &str| balas(&format!("backup {} {options}", dir.display()));
     assert_output(run("--list"), 0, "has 5 backups");
     assert_output(
-        run(&format!("--verify --latest --series {}", series_of(&folder, "e"))),
+        run(&format!("--verify --latest --series {}", series_of(&dir, "e"))),
         0,
-        &format!("The latest backup is {}.", folder.file("e")),
+        &format!("The latest backup is {}.", dir.file("e")),
     );
-    save(&server, &folder.file("future"), -9);
+    save(&server, &dir.file("future"), -9);
 
     for wrong in ["--prune", "--prune --keep 0", "--prune --keep-for 7", "--list --keep 1"] {
         assert_output(run(wrong), 1, "--keep");
@@ -75,19 +75,19 @@ fn pruning_deletes_only_named_files_and_never_the_last_complete_backup() {
         ("--keep-for 1s", "b cut e"),
     ] {
         assert_output(run(&format!("--prune {options}")), 0, "Deleted");
-        assert_eq!(names_in(&folder), format!("{left} future link other unfinished"), "{options}");
+        assert_eq!(names_in(&dir), format!("{left} future link other unfinished"), "{options}");
     }
-    assert_eq!(["b", "unfinished"].map(|name| names_in(&folder.join(name))), ["notes", "shard-1.rdb"]);
+    assert_eq!(["b", "unfinished"].map(|name| names_in(&dir.join(name))), ["notes", "shard-1.rdb"]);
 }
 
 #[test]
 fn the_backup_of_one_shard_does_not_count_for_its_cluster() {
-    let (cluster, folder) = (formed(Kind::Balas, 3), TempFolder::new());
+    let (cluster, dir) = (formed(Kind::Balas, 3), TempDir::new());
     let run = |node: usize, options: &str| {
         balas(&format!(
             "backup {} {} --dated --keep 1 {options}",
             cluster.nodes[node].address(),
-            folder.display()
+            dir.display()
         ))
     };
     assert_output(run(0, "--only-node"), 0, "Deleted 0 backups and kept 1");
@@ -95,15 +95,15 @@ fn the_backup_of_one_shard_does_not_count_for_its_cluster() {
     assert_output(run(1, "--one-by-one"), 0, "Deleted 1 backup and kept 1");
     assert!(cluster.nodes.iter().all(|node| node.info_number("last_backup_time") > 0));
     assert_output(run(1, "--only-node"), 0, "Deleted 0 backups and kept 2");
-    let restore = format!("restore {} {} --latest", folder.display(), cluster.nodes[0].address());
+    let restore = format!("restore {} {} --latest", dir.display(), cluster.nodes[0].address());
     assert_output(balas(&restore), 1, "--latest could refer to any of these");
 }
 
 #[test]
 fn only_a_complete_backup_sets_the_time_of_the_last_one() {
-    let (server, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
-    let run = |name: &str| balas(&format!("backup {} {} --dated", server.address(), folder.file(name)));
-    fs::write(folder.join("file"), "").unwrap();
+    let (server, dir) = (Server::start(Kind::Balas, &[]), TempDir::new());
+    let run = |name: &str| balas(&format!("backup {} {} --dated", server.address(), dir.file(name)));
+    fs::write(dir.join("file"), "").unwrap();
     assert_output(run("file"), 1, "cannot write to");
     assert_eq!(server.info("last_backup_time"), "0");
     assert_output(run("series"), 0, "Saved");
@@ -120,7 +120,7 @@ fn only_a_complete_backup_sets_the_time_of_the_last_one() {
 
 #[test]
 fn a_restore_maps_one_database_to_another() {
-    let (server, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
+    let (server, dir) = (Server::start(Kind::Balas, &[]), TempDir::new());
     let ask = |db: u8, line: &str| {
         let mut client = server.client();
         client.call_line(&format!("SELECT {db}"));
@@ -130,9 +130,9 @@ fn a_restore_maps_one_database_to_another() {
     for db in [0, 3, 5] {
         ask(db, &format!("MSET key {db} only-{db} 1"));
     }
-    save(&server, &folder.file("b"), 0);
+    save(&server, &dir.file("b"), 0);
     let restore =
-        |target: &str, options: &str| balas(&format!("restore {} {target} {options}", folder.file("b")));
+        |target: &str, options: &str| balas(&format!("restore {} {target} {options}", dir.file("b")));
     let own = server.address();
     assert_output(restore(&own, "--map-db 3:5"), 1, "the target has 2 keys");
     assert_output(restore(&own, "--map-db 4:5 --replace"), 1, "no keys in database 4");
@@ -152,10 +152,10 @@ fn a_restore_maps_one_database_to_another() {
 
 #[test]
 fn the_loopback_addresses_of_two_machines_are_two_deployments() {
-    let (mut server, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
-    let prune = format!("backup {} {} --dated --keep 1", server.address(), folder.file("series"));
-    save(&server, &folder.file("series/other"), 0);
-    let path = folder.file("series/other/manifest.json");
+    let (mut server, dir) = (Server::start(Kind::Balas, &[]), TempDir::new());
+    let prune = format!("backup {} {} --dated --keep 1", server.address(), dir.file("series"));
+    save(&server, &dir.file("series/other"), 0);
+    let path = dir.file("series/other/manifest.json");
     let text = fs::read_to_string(&path).unwrap();
     fs::write(&path, text.replace(r#""machine":""#, r#""machine":"other-"#)).unwrap();
     for expected in ["Deleted 0 backups and kept 1", "Deleted 1 backup and kept 1"] {
@@ -167,12 +167,12 @@ fn the_loopback_addresses_of_two_machines_are_two_deployments() {
 
 #[test]
 fn the_backup_from_before_a_collapse_stays_until_it_is_released() {
-    let (server, folder) = (Server::start(Kind::Balas, &["enable-debug-command yes"]), TempFolder::new());
-    let (node, directory) = (server.address(), folder.display());
+    let (server, dir) = (Server::start(Kind::Balas, &["enable-debug-command yes"]), TempDir::new());
+    let (node, directory) = (server.address(), dir.display());
     let backup = |series| balas(&format!("backup {node} {directory} --dated --keep 1 --series {series}"));
     let restore = |options| balas(&format!("restore {directory} {node} --latest --replace{options}"));
     server.ok(&["DEBUG", "POPULATE", "100"]);
-    save(&server, &folder.file("good"), 0);
+    save(&server, &dir.file("good"), 0);
     server.ok(&["FLUSHALL"]);
     (0..2).for_each(|_| assert_output(backup("shop"), 0, "good is the last backup taken before data loss"));
     assert_output(restore(""), 0, "Restored 100 keys");

@@ -1,7 +1,7 @@
 //! `balas benchmark` with one server, often beside `redis-benchmark`.
 
 use balas_tests::certificates::Authority;
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::missing::tool;
 use balas_tests::server::{Kind, Server, free_port};
 use balas_tests::wait::{SOON, wait_until};
@@ -13,7 +13,7 @@ use std::process::{Child, Command, Stdio};
 /// A running benchmark. It is killed when dropped.
 pub(super) struct Run {
     process: Child,
-    folder: TempFolder,
+    dir: TempDir,
 }
 
 /// The exit code and the output of a benchmark.
@@ -31,20 +31,20 @@ impl Run {
     }
 
     fn of(mut program: Command, port: u16, line: &str, input: &[u8]) -> Run {
-        let folder = TempFolder::new();
-        fs::write(folder.join("in"), input).unwrap();
-        let file = |name| File::create(folder.join(name)).unwrap();
+        let dir = TempDir::new();
+        fs::write(dir.join("in"), input).unwrap();
+        let file = |name| File::create(dir.join(name)).unwrap();
         program.args(["-p", &port.to_string()]).args(line.split_whitespace());
-        program.stdin(File::open(folder.join("in")).unwrap()).stdout(file("out")).stderr(file("errors"));
-        Run { process: program.spawn().unwrap(), folder }
+        program.stdin(File::open(dir.join("in")).unwrap()).stdout(file("out")).stderr(file("errors"));
+        Run { process: program.spawn().unwrap(), dir }
     }
 
     pub(super) fn out(&self) -> String {
-        fs::read_to_string(self.folder.join("out")).unwrap()
+        fs::read_to_string(self.dir.join("out")).unwrap()
     }
 
     pub(super) fn errors(&self) -> String {
-        fs::read_to_string(self.folder.join("errors")).unwrap()
+        fs::read_to_string(self.dir.join("errors")).unwrap()
     }
 
     pub(super) fn end(mut self) -> Ended {
@@ -253,7 +253,7 @@ fn users_databases_and_pushes_work() {
 #[test]
 fn large_requests_and_replies_pass_through_tcp_tls_and_unix_sockets() {
     let (authority, tls_port) = (Authority::new(), free_port());
-    let socket = authority.folder.file("socket");
+    let socket = authority.dir.file("socket");
     let lines =
         [authority.directives(), vec![format!("tls-port {tls_port}"), format!("unixsocket {socket}")]]
             .concat();
@@ -397,10 +397,10 @@ fn a_test_can_have_a_duration_a_rate_and_a_warmup_that_is_not_counted() {
 
 #[test]
 fn the_names_of_the_stock_programs_start_it() {
-    let (server, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
+    let (server, dir) = (Server::start(Kind::Balas, &[]), TempDir::new());
     for name in ["redis-benchmark", "valkey-benchmark"] {
-        std::os::unix::fs::symlink(Kind::Balas.program(), folder.join(name)).unwrap();
-        let out = Run::of(Command::new(folder.join(name)), server.port, "--version", b"").succeeds();
+        std::os::unix::fs::symlink(Kind::Balas.program(), dir.join(name)).unwrap();
+        let out = Run::of(Command::new(dir.join(name)), server.port, "--version", b"").succeeds();
         assert!(out.starts_with(&format!("redis-benchmark {} ", server.info("redis_version"))), "{out}");
     }
 }

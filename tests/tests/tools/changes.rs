@@ -20,7 +20,7 @@ fn run(node: &Server, line: &str, input: &str) -> (Option<i32>, String) {
         if is_quoted { vec![part] } else { part.split_whitespace().collect() }
     }));
     let mut tool = command(Kind::Balas, words[0]);
-    tool.args(&words[1..]).arg(node.address()).current_dir(&node.folder);
+    tool.args(&words[1..]).arg(node.address()).current_dir(&node.dir);
     let mut tool = tool.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let _ = writeln!(tool.stdin.take().unwrap(), "{input}");
     let (code, output) = text(tool.wait_with_output().unwrap());
@@ -82,7 +82,7 @@ fn differences_are_warnings_until_a_change_has_reached_all_nodes() {
     });
     assert_output(run(first, "cluster restart --command false --allow-outage", ""), 1, "balas change save");
 
-    std::fs::write(first.folder.join("shop.lua"), LIBRARY).unwrap();
+    std::fs::write(first.dir.join("shop.lua"), LIBRARY).unwrap();
     let user = "set-user shop 'on ~b ~a +get (~c +set)'";
     for line in [user, user, "set masterauth ''", "set timeout 800", "load-library shop.lua"] {
         assert_output(run(first, &format!("change {line}"), ""), 0, "done on 4 of 4 nodes");
@@ -218,7 +218,7 @@ fn the_plan_names_what_a_lower_memory_limit_does() {
 #[test]
 fn a_node_knows_what_a_restart_would_lose() {
     let mut server = Server::new(Kind::Balas, &["aclfile users.acl"]);
-    std::fs::write(server.folder.join("users.acl"), "user old on\n").unwrap();
+    std::fs::write(server.dir.join("users.acl"), "user old on\n").unwrap();
     server.restart_with(&["timeout 700"]);
     for (line, directives, users) in [
         ("CONFIG SET hz 20", "hz", ""),
@@ -290,7 +290,7 @@ fn a_rotation_keeps_the_links_of_a_cluster() {
     client.call(&["CLIENT", "KILL", "TYPE", "replica"]);
     wait_until("the replica is back", SOON, || client.ask(&["INFO"]).contains("state=online"));
     assert!(client.ask(&["INFO"]).contains("sync_full:0"));
-    let file = |node: &Server| std::fs::read_to_string(node.folder.join("redis.conf")).unwrap();
+    let file = |node: &Server| std::fs::read_to_string(node.dir.join("redis.conf")).unwrap();
     assert!(cluster.nodes.iter().all(|node| !file(node).contains("sesame1")));
 }
 
@@ -312,7 +312,7 @@ fn a_rotation_includes_the_sentinels() {
     }
     for sentinel in &group.sentinels {
         assert!(log_in(sentinel, "default", "sesame1").is_none());
-        let file = std::fs::read_to_string(sentinel.folder.join("redis.conf")).unwrap();
+        let file = std::fs::read_to_string(sentinel.dir.join("redis.conf")).unwrap();
         assert!(
             file.contains(&format!("auth-pass {MASTER} sesame2")) && file.contains("sentinel-pass sesame2")
         );

@@ -18,16 +18,16 @@ const INCREMENT: &str = "appendonlydir/appendonly.aof.1.incr.aof";
 
 fn run(server: &Server, args: &str) -> (Option<i32>, String) {
     let mut command = Command::new(Kind::Balas.program());
-    text(command.args(args.split_whitespace()).current_dir(&server.folder).output().unwrap())
+    text(command.args(args.split_whitespace()).current_dir(&server.dir).output().unwrap())
 }
 
 /// Returns the inode, the time of the last change and the contents of everything in a folder.
-fn files_in(folder: &Path) -> BTreeMap<PathBuf, (u64, i64, i64, Vec<u8>)> {
-    let found = folder.metadata().unwrap();
-    let contents = fs::read(folder).unwrap_or_default();
+fn files_in(dir: &Path) -> BTreeMap<PathBuf, (u64, i64, i64, Vec<u8>)> {
+    let found = dir.metadata().unwrap();
+    let contents = fs::read(dir).unwrap_or_default();
     let mut files =
-        BTreeMap::from([(folder.into(), (found.ino(), found.ctime(), found.ctime_nsec(), contents))]);
-    fs::read_dir(folder)
+        BTreeMap::from([(dir.into(), (found.ino(), found.ctime(), found.ctime_nsec(), contents))]);
+    fs::read_dir(dir)
         .into_iter()
         .flatten()
         .for_each(|entry| files.extend(files_in(&entry.unwrap().path())));
@@ -37,16 +37,16 @@ fn files_in(folder: &Path) -> BTreeMap<PathBuf, (u64, i64, i64, Vec<u8>)> {
 /// Runs a check, and asserts that it changes no file.
 #[track_caller]
 fn check(server: &Server, args: &str) -> (Option<i32>, String) {
-    let before = files_in(&server.folder);
+    let before = files_in(&server.dir);
     let output = run(server, args);
-    assert!(before == files_in(&server.folder), "{args} has changed a file: {output:?}");
+    assert!(before == files_in(&server.dir), "{args} has changed a file: {output:?}");
     output
 }
 
 fn append(server: &Server, file: &str, lines: &str, tail: &str) {
     let mut bytes = Vec::new();
     lines.split_terminator("; ").for_each(|line| encode(&split_line(line), &mut bytes));
-    let mut file = fs::File::options().append(true).create(true).open(server.folder.join(file)).unwrap();
+    let mut file = fs::File::options().append(true).create(true).open(server.dir.join(file)).unwrap();
     file.write_all(&[&bytes, tail.as_bytes()].concat()).unwrap();
 }
 
@@ -100,8 +100,8 @@ fn the_repairs_of_a_start_are_only_rehearsed() {
 
     server.restart();
     server.terminate();
-    fs::write(server.folder.join("appendonlydir/temp-appendonly.aof.incr"), "leftover").unwrap();
-    fs::write(server.folder.join(format!("replication-{}.synced", server.port)), "mark").unwrap();
+    fs::write(server.dir.join("appendonlydir/temp-appendonly.aof.incr"), "leftover").unwrap();
+    fs::write(server.dir.join(format!("replication-{}.synced", server.port)), "mark").unwrap();
     append(&server, INCREMENT, "", "garbage\r\n");
     assert_output(load(&server, ""), 1, "Bad file format");
     assert_output(load(&server, "--aof-load-corrupt-tail-max-size 100"), 0, "2 keys from the AOF");
@@ -110,7 +110,7 @@ fn the_repairs_of_a_start_are_only_rehearsed() {
     assert_output(load(&server, "--appendonly no --maxmemory 1"), 0, "exceeds maxmemory");
 
     let set = format!("replaced-data-{}", server.port);
-    fs::create_dir(server.folder.join(&set)).unwrap();
+    fs::create_dir(server.dir.join(&set)).unwrap();
     append(&server, &format!("{set}/appendonly.aof"), "SET old 1", "");
     append(&server, &format!("{set}/this-backup-is-right"), "", "");
     assert_output(load(&server, ""), 0, "1 keys from the AOF");
@@ -127,7 +127,7 @@ fn a_command_that_the_start_rejects_fails_both_checks() {
         let mut server = Server::start(Kind::Stock, &["appendonly yes"]);
         server.ask_line("SET a 1");
         server.terminate();
-        fs::copy(server.folder.join(MANIFEST), server.folder.join("appendonlydir/copy")).unwrap();
+        fs::copy(server.dir.join(MANIFEST), server.dir.join("appendonlydir/copy")).unwrap();
         let of_aof = [MANIFEST, INCREMENT, "appendonlydir/copy"].map(|file| format!("check-aof {file}"));
         of_aof.iter().for_each(|args| assert_output(check(&server, args), 0, "[move] Balas: yes"));
         append(&server, INCREMENT, lines, "");
@@ -205,7 +205,7 @@ fn a_cluster_node_names_the_keys_that_it_cannot_serve() {
     let seed = |lines: &[&str], node: &Server| {
         let mut client = single.client();
         lines.iter().for_each(|line| client.ok(&split_line(line)));
-        fs::copy(single.folder.join("dump.rdb"), node.folder.join("dump.rdb")).unwrap();
+        fs::copy(single.dir.join("dump.rdb"), node.dir.join("dump.rdb")).unwrap();
         // The node is running, and has locked nodes.conf.
         run(node, "check-config redis.conf --load-data")
     };

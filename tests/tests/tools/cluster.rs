@@ -1,21 +1,21 @@
 //! `balas cluster …` with Balas nodes. `stock_nodes.rs` tests it with Redis nodes.
 
 use balas_tests::cluster::Cluster;
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::output::{assert_output, text};
 use balas_tests::server::{Kind, Server, free_ports};
 use balas_tests::wait::{SOON, wait_until};
 use std::process::Command;
 
 /// Runs `balas cluster …`. Returns the exit code, and all output.
-fn balas(folder: &TempFolder, args: &[&str]) -> (Option<i32>, String) {
+fn balas(dir: &TempDir, args: &[&str]) -> (Option<i32>, String) {
     let mut command = Command::new(Kind::Balas.program());
-    command.arg("cluster").args(args).current_dir(folder).env_remove("REDISCLI_AUTH");
+    command.arg("cluster").args(args).current_dir(dir).env_remove("REDISCLI_AUTH");
     text(command.output().expect("balas runs"))
 }
 
 /// Stops the cluster in its folder when it is dropped.
-struct LocalCluster(TempFolder);
+struct LocalCluster(TempDir);
 
 impl Drop for LocalCluster {
     fn drop(&mut self) {
@@ -25,7 +25,7 @@ impl Drop for LocalCluster {
 
 #[test]
 fn a_cluster_with_tls_accepts_the_printed_command() {
-    let cluster = LocalCluster(TempFolder::new());
+    let cluster = LocalCluster(TempDir::new());
     let run = |args: &[&str]| balas(&cluster.0, args);
     let port = free_ports(3).to_string();
     let seed = format!("127.0.0.1:{port}");
@@ -56,8 +56,8 @@ fn a_cluster_with_tls_accepts_the_printed_command() {
 
 #[test]
 fn check_names_the_nodes_without_authentication() {
-    let folder = TempFolder::new();
-    let check = |node: &Server| balas(&folder, &["check", &node.address()]);
+    let dir = TempDir::new();
+    let check = |node: &Server| balas(&dir, &["check", &node.address()]);
     let cluster = Cluster::start(&[Kind::Balas; 3], &[]);
     cluster.form(3);
     assert!(!check(&cluster.nodes[0]).1.contains("cluster-secret"), "all nodes are on loopback");

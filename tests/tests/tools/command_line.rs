@@ -1,7 +1,7 @@
 //! The help, typos, the names of the programs of Redis, and how the tools find a local deployment.
 
 use super::manager::command;
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::missing;
 use balas_tests::output::{assert_output, text};
 use balas_tests::server::{Kind, Server, free_ports};
@@ -19,7 +19,7 @@ pub(super) fn subcommands() -> BTreeSet<String> {
 }
 
 /// A working directory. What `up` has started there is stopped when it is dropped.
-struct Shell(TempFolder);
+struct Shell(TempDir);
 
 impl Shell {
     fn run(&self, line: &str) -> (Option<i32>, String) {
@@ -59,7 +59,7 @@ fn assert_fits(help: &str) {
 
 #[test]
 fn each_command_has_help_and_a_man_page() {
-    let (shell, names) = (Shell(TempFolder::new()), subcommands());
+    let (shell, names) = (Shell(TempDir::new()), subcommands());
     assert!(names.len() > 40, "{names:?}");
     assert_eq!(shell.stdout("--help"), shell.stdout("help"));
     assert_fits(&shell.stdout("help"));
@@ -80,14 +80,14 @@ fn each_command_has_help_and_a_man_page() {
 
 #[test]
 fn the_short_version_names_balas_and_the_long_one_stays_parsable() {
-    let shell = Shell(TempFolder::new());
+    let shell = Shell(TempDir::new());
     assert_output(shell.run("-V"), 0, concat!("Balas ", env!("CARGO_PKG_VERSION")));
     assert_output(shell.run("--version"), 0, "Redis server v=");
 }
 
 #[test]
 fn a_typo_gets_a_suggestion() {
-    let shell = Shell(TempFolder::new());
+    let shell = Shell(TempDir::new());
     for (line, meant) in [
         ("clustr up", "mean:\n  balas cluster\n\n"),
         ("status", "mean:\n  balas cluster status\n  balas sentinel status\n\n"),
@@ -140,7 +140,7 @@ fn a_change_that_all_nodes_refuse_shows_each_reason_once() {
     }
     locked.ok(&["ACL", "SETUSER", "default", "-config|set"]);
     let line = format!("change set maxmemory-policy allkeys-lur {} --yes --no-save", master.port);
-    let (code, output) = Shell(TempFolder::new()).run(&line);
+    let (code, output) = Shell(TempDir::new()).run(&line);
     let reasons: Vec<&str> = output.lines().filter(|line| line.starts_with("  refused: ")).collect();
     assert_eq!((code, reasons.len()), (Some(1), 2), "{output}");
     assert!(reasons[0].contains(&master.address()) && reasons[0].contains(&replica.address()), "{output}");
@@ -150,7 +150,7 @@ fn a_change_that_all_nodes_refuse_shows_each_reason_once() {
 #[test]
 fn each_kind_of_tool_reaches_a_server_by_each_form_of_address() {
     let (shell, server) =
-        (Shell(TempFolder::new()), Server::start(Kind::Balas, &["repl-diskless-sync-delay 0"]));
+        (Shell(TempDir::new()), Server::start(Kind::Balas, &["repl-diskless-sync-delay 0"]));
     server.ok(&["SET", "a", "found"]);
     let forms = [server.address(), server.port.to_string(), format!("redis://{}", server.address())];
     for (at, node) in forms.iter().enumerate() {
@@ -171,7 +171,7 @@ fn each_kind_of_tool_reaches_a_server_by_each_form_of_address() {
 
 #[test]
 fn hints_work_as_typed_if_the_program_is_not_on_the_path() {
-    let shell = Shell(TempFolder::new());
+    let shell = Shell(TempDir::new());
     let dir = shell.0.join("my build");
     std::fs::create_dir(&dir).unwrap();
     std::os::unix::fs::symlink(Kind::Balas.program(), dir.join("balas")).unwrap();
@@ -188,7 +188,7 @@ fn hints_work_as_typed_if_the_program_is_not_on_the_path() {
 
 #[test]
 fn the_names_of_redis_keep_its_command_line() {
-    let shell = Shell(TempFolder::new());
+    let shell = Shell(TempDir::new());
     for (name, file) in [("redis-server", "backup"), ("valkey-sentinel", "down")] {
         assert_output(shell.run_as(name, "staus"), 1, "can't open config file");
         assert_output(shell.run_as(name, "--help"), 1, "--test-memory <megabytes>");
@@ -203,7 +203,7 @@ fn the_names_of_redis_keep_its_command_line() {
 #[test]
 fn backup_has_subcommands_and_takes_options_anywhere() {
     let (shell, server) =
-        (Shell(TempFolder::new()), Server::start(Kind::Balas, &["repl-diskless-sync-delay 0"]));
+        (Shell(TempDir::new()), Server::start(Kind::Balas, &["repl-diskless-sync-delay 0"]));
     server.ok(&["SET", "a", "1"]);
     shell.stdout(&format!("backup {} --timeout 30 --dated all", server.address()));
     assert_eq!(shell.json("backup list all"), shell.json("backup all --list"));
@@ -219,7 +219,7 @@ fn backup_has_subcommands_and_takes_options_anywhere() {
 
 #[test]
 fn clients_reach_all_keys_of_a_local_cluster_whose_roles_change() {
-    let (shell, port) = (Shell(TempFolder::new()), free_ports(6));
+    let (shell, port) = (Shell(TempDir::new()), free_ports(6));
     shell.stdout(&format!("cluster up --detach -a secret --port {port}"));
     for key in ["a", "b"] {
         assert_eq!(shell.run(&format!("cli --dir balas-cluster set {key} 1")), (Some(0), "OK\n".into()));
@@ -240,7 +240,7 @@ fn clients_reach_all_keys_of_a_local_cluster_whose_roles_change() {
 
 #[test]
 fn clients_take_the_certificates_of_a_local_cluster() {
-    let shell = Shell(TempFolder::new());
+    let shell = Shell(TempDir::new());
     shell.stdout("cluster up --detach --tls --set tls-auth-clients=yes -a secret --nodes 2 --port 0");
     for key in ["a", "b"] {
         assert_eq!(shell.stdout(&format!("cli --dir balas-cluster incr {key}")), "1\n");
@@ -250,7 +250,7 @@ fn clients_take_the_certificates_of_a_local_cluster() {
 
 #[test]
 fn clients_reach_the_present_master_of_local_sentinels() {
-    let (shell, port) = (Shell(TempFolder::new()), free_ports(5));
+    let (shell, port) = (Shell(TempDir::new()), free_ports(5));
     shell.json(&format!(
         "sentinel up --detach -a secret --replicas 1 --port {port} --sentinel-port {}",
         port + 2
@@ -271,7 +271,7 @@ fn clients_reach_the_present_master_of_local_sentinels() {
 /// It has a network of its own, because it needs the usual ports.
 #[test]
 fn without_an_address_only_commands_that_read_take_a_local_deployment() {
-    let folder = TempFolder::new();
+    let dir = TempDir::new();
     let isolated = |script: &str| {
         let mut command = missing::tool("unshare");
         command.args([
@@ -285,7 +285,7 @@ fn without_an_address_only_commands_that_read_take_a_local_deployment() {
             "-exc",
         ]);
         command.arg(format!("ip link set lo up\n{script}")).arg(Kind::Balas.program());
-        text(command.current_dir(&folder).output().unwrap())
+        text(command.current_dir(&dir).output().unwrap())
     };
     if isolated("").0 != Some(0) {
         return missing::leave_out_anywhere("a network namespace");

@@ -4,7 +4,7 @@ use super::backup::{LIBRARY, Tool, fill_cluster, formed};
 use super::manager::{balas, command};
 use balas_tests::cluster::{Cluster, start_migration};
 use balas_tests::dataset::fill_server;
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::output::assert_output;
 use balas_tests::sentinel::Group;
 use balas_tests::server::{Kind, Server};
@@ -41,7 +41,7 @@ fn differences(report: &Value) -> Vec<String> {
 
 fn save(server: &Server) -> String {
     server.ok(&["SAVE"]);
-    server.folder.file("dump.rdb")
+    server.dir.file("dump.rdb")
 }
 
 pub(super) const STREAMS: &str = "for _, key in ipairs(ARGV) do
@@ -202,8 +202,8 @@ fn stream_bookkeeping_that_stock_does_not_log_is_a_note() {
 fn a_function_on_one_master_differs_only_if_the_source_has_it_everywhere() {
     let cluster = formed(Kind::Balas, 2);
     let copy = Server::start(Kind::Balas, &[]);
-    let folder = TempFolder::new();
-    let (node, backup) = (&cluster.nodes[0], folder.file("backup"));
+    let dir = TempDir::new();
+    let (node, backup) = (&cluster.nodes[0], dir.file("backup"));
     node.call(&["FUNCTION", "LOAD", LIBRARY]);
     assert_output(balas(&format!("backup {} {backup}", node.address())), 0, "Saved");
     assert_output(balas(&format!("diff {backup} {}", node.address())), 0, "on some shards of A");
@@ -261,7 +261,7 @@ fn an_aof_is_not_compared_by_its_base() {
     save(&with_aof);
     with_aof.ok(&["SET", "key", "later"]);
     for directory in [".", "appendonlydir"] {
-        let (code, text) = balas(&format!("diff {} {}", with_aof.folder.file(directory), empty.address()));
+        let (code, text) = balas(&format!("diff {} {}", with_aof.dir.file(directory), empty.address()));
         assert!(code == Some(2) && text.contains("has an AOF"), "{text}");
     }
 }
@@ -277,9 +277,9 @@ fn a_type_that_balas_lacks_is_equal_only_with_the_same_bytes() {
 
 #[test]
 fn clusters_are_compared_whatever_their_shards() {
-    let (cluster, folder) = (Cluster::of_six(&[]), TempFolder::new());
+    let (cluster, dir) = (Cluster::of_six(&[]), TempDir::new());
     let (keys, other) = (fill_cluster(&cluster, 4).len(), formed(Kind::Balas, 2));
-    let (node, backup) = (&cluster.nodes[4], folder.file("backup"));
+    let (node, backup) = (&cluster.nodes[4], dir.file("backup"));
     assert_output(balas(&format!("backup {} {backup}", node.address())), 0, "Saved");
     assert_output(balas(&format!("restore {backup} {}", other.nodes[0].address())), 0, "complete");
     let all = format!("equal: {keys} keys.");

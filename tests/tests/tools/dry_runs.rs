@@ -3,7 +3,7 @@
 use super::command_line::subcommands;
 use super::manager::command;
 use balas_tests::cluster::{Cluster, start_migration};
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::output::{assert_output, text};
 use balas_tests::resp::Client;
 use balas_tests::server::{Kind, Server, free_ports};
@@ -55,14 +55,14 @@ pub(super) fn state(port: u16) -> Vec<String> {
 
 /// Runs the examples in a folder, and stops what `up` has started there when it is dropped.
 struct Examples {
-    folder: TempFolder,
+    dir: TempDir,
     ports: Vec<u16>,
     missing: BTreeSet<String>,
 }
 
 impl Examples {
     fn run(&self, line: &str) -> (Option<i32>, String) {
-        text(command(Kind::Balas, line).current_dir(&self.folder).output().unwrap())
+        text(command(Kind::Balas, line).current_dir(&self.dir).output().unwrap())
     }
 
     #[track_caller]
@@ -70,7 +70,7 @@ impl Examples {
         let all = || {
             (
                 self.ports.iter().map(|&port| state(port)).collect::<Vec<_>>(),
-                self.folder.read_dir().unwrap().count(),
+                self.dir.read_dir().unwrap().count(),
             )
         };
         let (before, output) = (all(), self.run(&format!("{line} --dry-run")));
@@ -123,8 +123,8 @@ impl Examples {
     fn of_changes(&mut self) {
         let server = Server::start(Kind::Balas, &["user shop on >a >b", "role reader +get"]);
         self.ports = vec![server.port];
-        std::fs::write(self.folder.join("password"), "b").unwrap();
-        std::fs::write(self.folder.join("library"), "#!lua name=new").unwrap();
+        std::fs::write(self.dir.join("password"), "b").unwrap();
+        std::fs::write(self.dir.join("library"), "#!lua name=new").unwrap();
         for (line, step) in [
             ("set timeout 900", "+ 900"),
             ("set-user shop off", "+ off"),
@@ -199,7 +199,7 @@ impl Drop for Examples {
 
 #[test]
 fn each_subcommand_that_changes_a_deployment_has_a_dry_run() {
-    let mut examples = Examples { folder: TempFolder::new(), ports: Vec::new(), missing: subcommands() };
+    let mut examples = Examples { dir: TempDir::new(), ports: Vec::new(), missing: subcommands() };
     for name in WITHOUT_PLAN.iter().chain(LIKE_REDIS) {
         assert!(examples.missing.remove(*name), "'{name}' is not in {:?}", examples.missing);
     }

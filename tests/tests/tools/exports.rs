@@ -1,7 +1,7 @@
 //! RDB files as managed services export them: padded, gzipped, or with Redis Enterprise's opcodes.
 
 use super::manager::balas;
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::missing;
 use balas_tests::output::{assert_output, text};
 use balas_tests::server::{Kind, Server};
@@ -13,9 +13,9 @@ const EXPORT: &[u8] = b"REDIS0012\xfe\x00\x79\x05\x6b\x40\x43\x00\x01a\x011\
     \xfc\x00\x00\x00\x00\x00\x04\x00\x00\x6b\x32\x00\x01b\x012\xff\0\0\0\0\0\0\0\0";
 
 fn gzipped(bytes: &[u8]) -> Vec<u8> {
-    let folder = TempFolder::new();
-    fs::write(folder.join("plain"), bytes).unwrap();
-    Command::new("gzip").args(["-c", &folder.file("plain")]).output().unwrap().stdout
+    let dir = TempDir::new();
+    fs::write(dir.join("plain"), bytes).unwrap();
+    Command::new("gzip").args(["-c", &dir.file("plain")]).output().unwrap().stdout
 }
 
 fn padded(bytes: &[u8], len: usize) -> Vec<u8> {
@@ -25,10 +25,10 @@ fn padded(bytes: &[u8], len: usize) -> Vec<u8> {
 #[test]
 fn every_tool_reads_every_form_of_an_export() {
     let mut server = Server::new(Kind::Balas, &[]);
-    fs::write(server.folder.join("dump.rdb"), padded(EXPORT, 512)).unwrap();
+    fs::write(server.dir.join("dump.rdb"), padded(EXPORT, 512)).unwrap();
     server.restart();
     assert_eq!(server.ask_line("PEXPIRETIME b"), (4_u64 << 40).to_string());
-    let (file, address) = (server.folder.file("export"), server.address());
+    let (file, address) = (server.dir.file("export"), server.address());
     for bytes in [
         padded(EXPORT, 512),
         gzipped(&padded(EXPORT, 1 << 20)),
@@ -48,25 +48,25 @@ fn every_tool_reads_every_form_of_an_export() {
 
 #[test]
 fn check_rdb_finds_damage_in_a_gzipped_file() {
-    let (folder, intact) = (TempFolder::new(), gzipped(EXPORT));
+    let (dir, intact) = (TempDir::new(), gzipped(EXPORT));
     let mut wrong_checksum = intact.clone();
     wrong_checksum[intact.len() - 8] ^= 1;
     for bytes in [&wrong_checksum[..], &intact[..intact.len() - 1], &intact[..20], &gzipped(b"no RDB file")] {
-        fs::write(folder.join("export"), bytes).unwrap();
-        assert_output(balas(&format!("check-rdb {}", folder.file("export"))), 1, "ERROR DETECTED");
+        fs::write(dir.join("export"), bytes).unwrap();
+        assert_output(balas(&format!("check-rdb {}", dir.file("export"))), 1, "ERROR DETECTED");
     }
 }
 
 #[test]
 fn unpacking_stops_before_the_temporary_directory_is_full() {
-    let folder = TempFolder::new();
-    fs::write(folder.join("export"), gzipped(&padded(EXPORT, 4 << 20))).unwrap();
+    let dir = TempDir::new();
+    fs::write(dir.join("export"), gzipped(&padded(EXPORT, 4 << 20))).unwrap();
     let with_small_directory = |line: &str| {
         let script =
             format!("mkdir -p small; mount -t tmpfs -o size=2m none small; TMPDIR=$PWD/small {line}");
         let mut command = missing::tool("unshare");
         command.args(["--map-root-user", "--mount", "sh", "-ec", &script]).arg(Kind::Balas.program());
-        text(command.current_dir(&folder).output().unwrap())
+        text(command.current_dir(&dir).output().unwrap())
     };
     if with_small_directory("true").0 != Some(0) {
         return missing::leave_out_anywhere("a mount namespace");

@@ -5,7 +5,7 @@ use super::manager::balas;
 use super::mock_store::{MockStore, refusal, run, tool};
 use super::outcomes::balancer::Balancer;
 use balas_tests::cluster::Cluster;
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::output::assert_output;
 use balas_tests::server::{Kind, Server};
 use serde_json::Value;
@@ -19,14 +19,14 @@ fn fill(cluster: &Cluster) {
 
 #[test]
 fn one_stray_connection_does_not_spoil_a_backup() {
-    let (cluster, folder) = (formed(Kind::Balas, 3), TempFolder::new());
+    let (cluster, dir) = (formed(Kind::Balas, 3), TempDir::new());
     fill(&cluster);
     let (usual, stray) = (cluster.nodes[0].port, cluster.nodes[1].port);
     // The first connections notice the load balancer, and the later ones do not.
     for position in [0, 5, 15, 16, 17, 18, 19] {
         let mut ports = (0..).map(move |at| if at == position { stray } else { usual });
         let (balancer, directory) =
-            (Balancer::choosing(move || ports.next().unwrap()), folder.file(&position.to_string()));
+            (Balancer::choosing(move || ports.next().unwrap()), dir.file(&position.to_string()));
         assert_output(balas(&format!("backup {} {directory}", balancer.address())), 0, "Saved 3 keys");
     }
     let balancer = Balancer::random(cluster.ports(), 1);
@@ -37,15 +37,15 @@ fn one_stray_connection_does_not_spoil_a_backup() {
 
 #[test]
 fn a_master_and_its_replica_are_changed_and_restored_through_one_address() {
-    let (servers, folder) =
-        (Server::start_all(&[Kind::Balas; 2], &["repl-diskless-sync-delay 0"]), TempFolder::new());
+    let (servers, dir) =
+        (Server::start_all(&[Kind::Balas; 2], &["repl-diskless-sync-delay 0"]), TempDir::new());
     servers[1].replicate(servers[0].port);
     servers[0].ok(&["SET", "key", "saved"]);
     servers[1].wait_until_in_sync(&servers[0]);
     for seed in 0..4 {
         let balancer = Balancer::random(servers.iter().map(|server| server.port).collect(), seed);
         let (address, directory, value) =
-            (balancer.address(), folder.file(&seed.to_string()), (100 + seed).to_string());
+            (balancer.address(), dir.file(&seed.to_string()), (100 + seed).to_string());
         assert_output(balas(&format!("change set timeout {value} {address}")), 0, "done on 2 of 2 nodes");
         assert!(servers.iter().all(|server| server.client().config("timeout") == value));
         assert_output(balas(&format!("backup {address} {directory}")), 0, "Saved 1 key");
@@ -71,11 +71,11 @@ fn spoil(directory: &Path, keeps_replication_id: bool) {
 
 #[test]
 fn a_backup_that_lacks_a_shard_is_not_called_intact() {
-    let (cluster, folder) = (formed(Kind::Balas, 3), TempFolder::new());
+    let (cluster, dir) = (formed(Kind::Balas, 3), TempDir::new());
     fill(&cluster);
     let (seed, directory, target) =
-        (cluster.nodes[0].address(), folder.file("spoiled"), Server::start(Kind::Balas, &[]));
-    assert_output(balas(&format!("backup {seed} {}", folder.file("good"))), 0, "Saved");
+        (cluster.nodes[0].address(), dir.file("spoiled"), Server::start(Kind::Balas, &[]));
+    assert_output(balas(&format!("backup {seed} {}", dir.file("good"))), 0, "Saved");
     assert_output(balas(&format!("backup {seed} {directory}")), 0, "Saved");
     for (keeps_id, evidence) in
         [(true, "only keys from other slots"), (false, "the same shard as shard-2.rdb")]
@@ -93,12 +93,12 @@ fn a_backup_that_lacks_a_shard_is_not_called_intact() {
         0,
         "is complete",
     );
-    assert_output(balas(&format!("backup list {}", folder.display())), 0, "spoiled is incomplete");
-    assert_output(balas(&format!("backup prune {} --keep 1", folder.display())), 0, "Deleted 0");
+    assert_output(balas(&format!("backup list {}", dir.display())), 0, "spoiled is incomplete");
+    assert_output(balas(&format!("backup prune {} --keep 1", dir.display())), 0, "Deleted 0");
 
     cluster.nodes.iter().for_each(|node| node.ok(&["CLUSTER", "DELSLOTS", "16383"]));
-    assert_output(balas(&format!("backup {seed} {}", folder.file("gap"))), 1, "some slots have no owner");
-    assert_output(balas(&format!("backup verify {}", folder.file("gap"))), 1, "is incomplete");
+    assert_output(balas(&format!("backup {seed} {}", dir.file("gap"))), 1, "some slots have no owner");
+    assert_output(balas(&format!("backup verify {}", dir.file("gap"))), 1, "is incomplete");
 }
 
 #[test]

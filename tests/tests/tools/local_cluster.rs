@@ -1,6 +1,6 @@
 //! `balas cluster run` and `--json`.
 
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::output::{assert_output, text};
 use balas_tests::ports::ReservedPort;
 use balas_tests::resp::Client;
@@ -12,45 +12,45 @@ use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// Returns a command whose temporary files and working directory are in `folder`.
-fn balas(folder: &TempFolder, args: &[&str]) -> Command {
+/// Returns a command whose temporary files and working directory are in `dir`.
+fn balas(dir: &TempDir, args: &[&str]) -> Command {
     let mut command = Command::new(Kind::Balas.program());
-    command.args(args).env("TMPDIR", folder.file("")).current_dir(folder.file("")).stdin(Stdio::null());
+    command.args(args).env("TMPDIR", dir.file("")).current_dir(dir.file("")).stdin(Stdio::null());
     command
 }
 
 /// Starts `cluster run` with a command that prints the nodes and waits. Returns the process and the ports.
-fn start_run(folder: &TempFolder) -> (Child, Vec<u16>) {
-    let mut command = balas(folder, &["cluster", "run", "--", "sh", "-c", "echo $BALAS_NODES; exec cat"]);
+fn start_run(dir: &TempDir) -> (Child, Vec<u16>) {
+    let mut command = balas(dir, &["cluster", "run", "--", "sh", "-c", "echo $BALAS_NODES; exec cat"]);
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     let nodes = BufReader::new(child.stdout.as_mut().unwrap()).lines().next().expect("a line").unwrap();
     let ports = nodes.split(',').map(|node| node.strip_prefix("127.0.0.1:").unwrap().parse().unwrap());
     (child, ports.collect())
 }
 
-fn is_empty(folder: &TempFolder) -> bool {
-    std::fs::read_dir(folder.file("")).unwrap().next().is_none()
+fn is_empty(dir: &TempDir) -> bool {
+    std::fs::read_dir(dir.file("")).unwrap().next().is_none()
 }
 
 #[test]
 fn run_gives_the_command_a_cluster_and_returns_its_exit_code() {
-    let (folder, program) = (TempFolder::new(), Kind::Balas.program());
+    let (dir, program) = (TempDir::new(), Kind::Balas.program());
     let script = r#"for key in a b c; do "$0" cli set $key $key; done; kill -HUP $PPID $$; REDISCLI_AUTH= "$0" cli -c -u $BALAS_URL strlen c; exit 7"#;
     let args = ["cluster", "run", "-a", "se@cret", "--", "sh", "-c", script, program.to_str().unwrap()];
     let mut nohup = Command::new("nohup");
-    nohup.arg(&program).args(args).env("TMPDIR", folder.file("")).stdin(Stdio::null());
+    nohup.arg(&program).args(args).env("TMPDIR", dir.file("")).stdin(Stdio::null());
     assert_output(text(nohup.output().unwrap()), 7, "OK\nOK\nOK\n1\n");
-    let missing = balas(&folder, &["cluster", "run", "--", "./missing"]).output().unwrap();
+    let missing = balas(&dir, &["cluster", "run", "--", "./missing"]).output().unwrap();
     assert_output(text(missing), 127, "cannot start ./missing");
     let too_few =
-        balas(&folder, &["cluster", "run", "--nodes", "2", "--shards", "3", "--", "true"]).output().unwrap();
+        balas(&dir, &["cluster", "run", "--nodes", "2", "--shards", "3", "--", "true"]).output().unwrap();
     assert_output(text(too_few), 1, "for 3 masters with");
-    assert!(is_empty(&folder));
+    assert!(is_empty(&dir));
 }
 
 #[test]
 fn all_tools_take_the_address_the_password_and_tls_in_the_same_ways() {
-    let (folder, program) = (TempFolder::new(), Kind::Balas.program());
+    let (dir, program) = (TempDir::new(), Kind::Balas.program());
     let script = r#"set -ex
         balas=$0
         tools() {
@@ -71,15 +71,15 @@ fn all_tools_take_the_address_the_password_and_tls_in_the_same_ways() {
         "$balas" cluster check -p "$BALAS_PORT" --cacert "$ca""#;
     let run =
         ["cluster", "run", "--nodes", "3", "--replicas", "0", "--tls", "-a", "se@cret", "--", "sh", "-c"];
-    let output = balas(&folder, &run).arg(script).arg(program).output().unwrap();
+    let output = balas(&dir, &run).arg(script).arg(program).output().unwrap();
     assert_output(text(output), 1, "the TLS options require --tls");
 }
 
 #[test]
 fn runs_at_the_same_time_leave_nothing_behind_however_they_end() {
-    let folder = TempFolder::new();
+    let dir = TempDir::new();
     let runs: Vec<(Child, Vec<u16>)> = std::thread::scope(|scope| {
-        [(); 2].map(|()| scope.spawn(|| start_run(&folder))).map(|run| run.join().unwrap()).into()
+        [(); 2].map(|()| scope.spawn(|| start_run(&dir))).map(|run| run.join().unwrap()).into()
     });
     let ports: BTreeSet<u16> = runs.iter().flat_map(|(_, ports)| ports.clone()).collect();
     assert_eq!(ports.len(), 12);
@@ -94,7 +94,7 @@ fn runs_at_the_same_time_leave_nothing_behind_however_they_end() {
         signal(child.id(), name);
         assert_eq!(child.wait().unwrap().code(), code);
     }
-    wait_until("the folders are removed", Duration::from_secs(30), || is_empty(&folder));
+    wait_until("the folders are removed", Duration::from_secs(30), || is_empty(&dir));
     for client in &mut clients {
         assert!(client.try_call(&["PING"]).is_err());
     }
@@ -102,10 +102,10 @@ fn runs_at_the_same_time_leave_nothing_behind_however_they_end() {
 
 #[test]
 fn the_nodes_of_run_end_when_their_folder_is_gone_and_their_ports_stay_reserved() {
-    let folder = TempFolder::new();
-    let (mut child, ports) = start_run(&folder);
+    let dir = TempDir::new();
+    let (mut child, ports) = start_run(&dir);
     // This fails if a node creates a file meanwhile.
-    wait_until("the folder is removed", SOON, || std::fs::remove_dir_all(&folder).is_ok());
+    wait_until("the folder is removed", SOON, || std::fs::remove_dir_all(&dir).is_ok());
     wait_until("the nodes end", SOON, || ports.iter().all(|&port| Client::connect(port).is_err()));
     assert!(ports.iter().all(|&port| ReservedPort::of(port).is_none()), "{ports:?}");
     assert_eq!(child.wait().unwrap().code(), Some(0));
@@ -114,12 +114,12 @@ fn the_nodes_of_run_end_when_their_folder_is_gone_and_their_ports_stay_reserved(
 #[test]
 fn the_nodes_of_run_end_when_it_is_killed_with_its_cleaner() {
     balas_tests::missing::needs_linux_build("orphaned nodes");
-    let folder = TempFolder::new();
-    let (mut child, ports) = start_run(&folder);
+    let dir = TempDir::new();
+    let (mut child, ports) = start_run(&dir);
     let mut clients: Vec<Client> = ports.iter().map(|&port| Client::connect(port).unwrap()).collect();
     let is_cleaner = |pid: &u32| {
         let line = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        line.contains(&format!("clean-up\0--\0{}/", folder.display()))
+        line.contains(&format!("clean-up\0--\0{}/", dir.display()))
     };
     let processes = std::fs::read_dir("/proc").unwrap().flatten();
     let cleaner = processes.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).find(is_cleaner);
@@ -132,7 +132,7 @@ fn the_nodes_of_run_end_when_it_is_killed_with_its_cleaner() {
 }
 
 /// Stops the nodes of `cluster up` at the end of a test.
-struct Running(TempFolder);
+struct Running(TempDir);
 
 impl Drop for Running {
     fn drop(&mut self) {
@@ -142,7 +142,7 @@ impl Drop for Running {
 
 #[test]
 fn status_and_check_support_a_standalone_server() {
-    let (server, port) = (Running(TempFolder::new()), free_ports(1));
+    let (server, port) = (Running(TempDir::new()), free_ports(1));
     let run = |line: &str| text(balas(&server.0, &["cluster"]).args(line.split(' ')).output().unwrap());
     assert_output(run(&format!("up --standalone --detach --port {port}")), 0, "is ready");
     let mut client = Client::connect(port).unwrap();
@@ -159,7 +159,7 @@ fn status_and_check_support_a_standalone_server() {
 
 #[test]
 fn up_status_and_check_print_json() {
-    let (cluster, port) = (Running(TempFolder::new()), free_ports(6));
+    let (cluster, port) = (Running(TempDir::new()), free_ports(6));
     let report = |args: &[&str], code: i32| -> Value {
         let output = balas(&cluster.0, &[&["cluster"], args, &["--json"]].concat()).output().unwrap();
         assert_eq!(output.status.code(), Some(code), "{output:?}");

@@ -1,7 +1,7 @@
 //! Local deployments with the files of a user, and their removal.
 
 use balas_tests::certificates::Authority;
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::output::{assert_output, text};
 use balas_tests::process::Process;
 use balas_tests::resp::Client;
@@ -11,7 +11,7 @@ use std::fs;
 use std::process::Command;
 
 /// The working directory of the commands. Its deployments are stopped when it is dropped.
-struct Project(TempFolder);
+struct Project(TempDir);
 
 impl Project {
     fn command(&self, line: &str) -> Command {
@@ -42,7 +42,7 @@ impl Drop for Project {
 
 #[test]
 fn variants_of_a_file_give_the_same_settings_as_in_the_server() {
-    let project = Project(TempFolder::new());
+    let project = Project(TempDir::new());
     fs::create_dir(project.0.join("conf d")).unwrap();
     project.write("conf d/a.conf", "\u{feff}maxmemory 50mb\r\nsave 900 1\r\nuser ada on\r\n");
     project.write("conf d/users.acl", "\u{feff}user default on >sé ~* &* +@all\r\nuser bob on\r\n");
@@ -82,7 +82,7 @@ fn the_files_of_typical_deployments_start_and_resume() {
     let passwords = "requirepass secret\nmasterauth secret\n";
     let in_container = format!("{passwords}cluster-enabled yes\ndir /data\ncluster-announce-port 6379\n");
     for file in [example("documented/redis-6379"), example("developers/redis-7000"), in_container] {
-        let (project, port) = (Project(TempFolder::new()), free_ports(2));
+        let (project, port) = (Project(TempDir::new()), free_ports(2));
         project.write("redis.conf", file);
         let up = &format!("cluster up -d --shards 1 --config redis.conf -p {port}");
         assert_output(project.run(up), 0, &format!("replica of 127.0.0.1:{port}"));
@@ -91,7 +91,7 @@ fn the_files_of_typical_deployments_start_and_resume() {
         assert_output(project.run("cluster up -d --replicas 0"), 1, "in 1 shard;");
     }
 
-    let (project, port, authority) = (Project(TempFolder::new()), free_ports(7), Authority::new());
+    let (project, port, authority) = (Project(TempDir::new()), free_ports(7), Authority::new());
     let tls = format!("port {port}\ntls-port {}\n{}\n", port + 1, authority.directives().join("\n"));
     let more =
         "requirepass secret\nhash-max-ziplist-entries 64\nsentinel down-after-milliseconds mymaster 7777\n";
@@ -110,7 +110,7 @@ fn the_files_of_typical_deployments_start_and_resume() {
 
 #[test]
 fn a_setting_that_cannot_be_used_is_named() {
-    let project = Project(TempFolder::new());
+    let project = Project(TempDir::new());
     for setting in
         ["dir=/data", "logfile=/a/b", "daemonize=yes", "cluster-enabled=no", "bind=0.0.0.0", "port=0"]
     {
@@ -125,7 +125,7 @@ fn a_setting_that_cannot_be_used_is_named() {
 
 #[test]
 fn a_test_server_starts_without_the_settings_that_it_cannot_use() {
-    let project = Project(TempFolder::new());
+    let project = Project(TempDir::new());
     let settings = ["dir=data", "logfile=logs/a", "pidfile=pid", "daemonize=yes", "port=0"];
     let output = project.run(&format!("cluster control --standalone --set {}", settings.join(" --set ")));
     for (name, _) in settings.map(|setting| setting.split_once('=').unwrap()) {
@@ -136,7 +136,7 @@ fn a_test_server_starts_without_the_settings_that_it_cannot_use() {
 
 #[test]
 fn a_start_that_cannot_succeed_names_the_cause_and_keeps_the_logs() {
-    let (project, port) = (Project(TempFolder::new()), free_ports(2));
+    let (project, port) = (Project(TempDir::new()), free_ports(2));
     let up = format!("sentinel up -d --replicas 1 -p {port} --sentinel-port 0 -a one --set masterauth=two");
     let (code, output) = project.run(&up);
     assert_output((code, output.clone()), 1, "the replicas cannot log in");
@@ -150,25 +150,25 @@ fn a_start_that_cannot_succeed_names_the_cause_and_keeps_the_logs() {
 #[test]
 fn down_stops_nodes_whose_folder_is_deleted_and_removes_only_their_files() {
     balas_tests::missing::needs_linux_build("orphaned nodes");
-    let (project, port) = (Project(TempFolder::new()), free_ports(1));
-    let (up, folder) = (format!("cluster up -d --nodes 1 -p {port}"), project.0.join("balas-cluster"));
+    let (project, port) = (Project(TempDir::new()), free_ports(1));
+    let (up, dir) = (format!("cluster up -d --nodes 1 -p {port}"), project.0.join("balas-cluster"));
     assert_output(project.run(&up), 0, "0-16383");
     // This fails if the node creates a file meanwhile.
-    wait_until("the folder is removed", SOON, || fs::remove_dir_all(&folder).is_ok());
+    wait_until("the folder is removed", SOON, || fs::remove_dir_all(&dir).is_ok());
     assert_output(project.run(&up), 1, "balas cluster down");
     assert_output(project.run("cluster down"), 0, "Stopped 1");
     assert_output(project.run(&format!("{up} --tls")), 0, "0-16383");
     project.write("balas-cluster/mine", "");
     assert_output(project.run("cluster down --remove"), 0, "Stopped 1");
     assert_eq!(
-        folder.read_dir().unwrap().map(|entry| entry.unwrap().file_name()).collect::<Vec<_>>(),
+        dir.read_dir().unwrap().map(|entry| entry.unwrap().file_name()).collect::<Vec<_>>(),
         ["mine"]
     );
 }
 
 #[test]
 fn tools_log_in_with_a_password_in_latin_1_and_find_temporary_sentinels() {
-    let project = Project(TempFolder::new());
+    let project = Project(TempDir::new());
     project.write("redis.conf", b"requirepass gr\xf6\xdfe\n");
     project.write("a.lua", "\u{feff}return 'decoded'");
     let run = |options: &str, script: &str| {
@@ -182,7 +182,7 @@ fn tools_log_in_with_a_password_in_latin_1_and_find_temporary_sentinels() {
 
 #[test]
 fn a_file_for_another_machine_neither_takes_its_port_nor_opens_the_sentinels() {
-    let (project, port) = (Project(TempFolder::new()), free_ports(1));
+    let (project, port) = (Project(TempDir::new()), free_ports(1));
     let _real_server = std::net::TcpListener::bind(("127.0.0.1", port)).unwrap();
     project.write("redis.conf", format!("port {port}\nbind 0.0.0.0\nmasterauth other\n"));
     project

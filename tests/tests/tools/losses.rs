@@ -3,7 +3,7 @@
 use super::manager::{balas, command};
 use super::pty::Pty;
 use balas_tests::cluster::Cluster;
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::output::assert_output;
 use balas_tests::server::{Kind, Server, both};
 use balas_tests::wait::{SOON, wait_until};
@@ -53,7 +53,7 @@ fn a_master_counts_although_the_first_node_does_not_know_it() {
     cluster.nodes.iter_mut().for_each(Server::kill);
     // Gossip does not tell of a node that has no address.
     for (node, forgets) in [(1, true), (2, false)] {
-        let path = cluster.nodes[node].folder.join("nodes.conf");
+        let path = cluster.nodes[node].dir.join("nodes.conf");
         let conf = std::fs::read_to_string(&path).unwrap();
         let edit = |line: &str| match line.starts_with(&id) {
             true if forgets => String::new(),
@@ -168,9 +168,9 @@ fn a_master_that_has_restarted_empty_keeps_its_slots_and_its_absent_replica() {
 #[test]
 fn a_master_that_has_restarted_empty_is_not_saved_as_its_shard() {
     for mode in ["async", "sync"] {
-        let (cluster, folder) = (with_emptied_master(mode), TempFolder::new());
+        let (cluster, dir) = (with_emptied_master(mode), TempDir::new());
         let backup = |node: usize, name, option| {
-            balas(&format!("backup {} {} {option}", cluster.nodes[node].address(), folder.file(name)))
+            balas(&format!("backup {} {} {option}", cluster.nodes[node].address(), dir.file(name)))
         };
         assert_output(backup(1, "all", "--wait 1"), 1, "CLUSTER FORGET");
         assert_output(backup(1, "healthy", "--only-node"), 0, "Saved");

@@ -1,7 +1,7 @@
 //! `balas cli --cluster …`, and the commands of `balas cluster` that repair a cluster.
 
 use balas_tests::cluster::{Cluster, start_migration};
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::load::{Acknowledged, Load};
 use balas_tests::output::{assert_output, text};
 use balas_tests::server::{Kind, Server};
@@ -105,8 +105,8 @@ fn fix_finishes_a_migration_and_keeps_what_clients_see() {
 #[test]
 fn import_and_backup_keep_binary_keys() {
     let (cluster, _) = create(Kind::Balas, 3, 3, 0);
-    let (seed, source, folder) =
-        (cluster.nodes[0].address(), Server::start(Kind::Balas, &[]), TempFolder::new());
+    let (seed, source, dir) =
+        (cluster.nodes[0].address(), Server::start(Kind::Balas, &[]), TempDir::new());
     let key = format!("{SLOT_0}a\0b");
     source.ok(&["SET", &key, "imported"]);
     assert_output(
@@ -116,19 +116,19 @@ fn import_and_backup_keep_binary_keys() {
     );
     assert_eq!(cluster.nodes[0].call(&["GET", &key]).bytes(), Some(&b"imported"[..]));
     assert_output(
-        balas(&format!("cli --cluster backup {seed} {}", folder.file("absent"))),
+        balas(&format!("cli --cluster backup {seed} {}", dir.file("absent"))),
         1,
         "[ERR] Failed",
     );
     assert_output(
-        balas(&format!("cli --cluster backup {seed} {}", folder.file(""))),
+        balas(&format!("cli --cluster backup {seed} {}", dir.file(""))),
         0,
         "[OK] Backup created",
     );
     let name = format!("redis-node-127.0.0.1-{}-{}.rdb", cluster.nodes[0].port, cluster.nodes[0].id());
-    let rdb = std::fs::read(folder.file(&name)).unwrap();
+    let rdb = std::fs::read(dir.file(&name)).unwrap();
     assert!(rdb.starts_with(b"REDIS") && rdb.windows(key.len()).any(|bytes| bytes == key.as_bytes()));
-    assert!(std::fs::read_to_string(folder.file("nodes.json")).unwrap().contains(r#""slots": [[0,5460]],"#));
+    assert!(std::fs::read_to_string(dir.file("nodes.json")).unwrap().contains(r#""slots": [[0,5460]],"#));
 }
 
 #[test]

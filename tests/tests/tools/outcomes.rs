@@ -43,7 +43,7 @@ struct Outcome {
 
 fn on_terminal(world: &mut World, line: &str) -> Outcome {
     let mut terminal =
-        Pty::start((200, 50), |command| _ = command.args(line.split(' ')).current_dir(&world.folder));
+        Pty::start((200, 50), |command| _ = command.args(line.split(' ')).current_dir(&world.dir));
     terminal.press("no\n");
     wait_until("the command ends", 3 * SOON, || {
         world.restart_if_asked();
@@ -62,10 +62,10 @@ fn on_terminal(world: &mut World, line: &str) -> Outcome {
 
 /// Calls `watch` with the ID of the process until it has ended.
 fn in_script(world: &mut World, row: &Row, line: &str, mut watch: impl FnMut(u32)) -> Outcome {
-    let (mut tool, log) = (command(Kind::Balas, line), world.folder.join("output"));
+    let (mut tool, log) = (command(Kind::Balas, line), world.dir.join("output"));
     tool.args(row.asks.then_some("--yes"));
     let _ = std::fs::remove_file(&log);
-    let mut process = Process::with_log(tool.current_dir(&world.folder), &log).unwrap();
+    let mut process = Process::with_log(tool.current_dir(&world.dir), &log).unwrap();
     wait_until("the command ends", 3 * SOON, || {
         world.restart_if_asked();
         let has_ended = process.status().is_some();

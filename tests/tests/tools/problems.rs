@@ -70,7 +70,7 @@ fn refused_writes_are_a_problem_with_their_cause() {
         configure(node, settings);
         if code == "MISCONF" {
             // Nothing can be renamed to the name of a folder.
-            std::fs::create_dir_all(node.folder.join("dump.rdb/in-the-way")).unwrap();
+            std::fs::create_dir_all(node.dir.join("dump.rdb/in-the-way")).unwrap();
             node.call(&["BGSAVE"]);
             wait_until("the save has failed", SOON, || node.info("rdb_last_bgsave_status") == "err");
         }

@@ -3,7 +3,7 @@
 use super::backup::{SetAtEnd, formed};
 use super::diff::run;
 use super::manager::{balas, command};
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::output::{assert_output, text};
 use balas_tests::resp::{Client, Value};
 use balas_tests::server::{Kind, Server};
@@ -49,14 +49,14 @@ fn limit_memory(server: &Server, policy: &str, used_percent: i64) {
 
 fn save(server: &Server) -> String {
     server.ok(&["SAVE"]);
-    server.folder.file("dump.rdb")
+    server.dir.file("dump.rdb")
 }
 
 /// Makes a scanned backup, and compares it with an RDB file.
 fn assert_scan_equals(address: &str, file: &str) {
-    let folder = TempFolder::new();
-    assert_output(balas(&format!("backup {address} {} --scan", folder.display())), 0, "Saved");
-    let (code, output) = balas(&format!("diff {} {file}", folder.display()));
+    let dir = TempDir::new();
+    assert_output(balas(&format!("backup {address} {} --scan", dir.display())), 0, "Saved");
+    let (code, output) = balas(&format!("diff {} {file}", dir.display()));
     assert!(code == Some(0) && !output.contains("stream counters"), "{output}");
 }
 
@@ -76,7 +76,7 @@ fn no_reading_tool_evicts_keys_or_makes_writes_fail() {
         let (address, port, file) = (server.address(), server.port, save(&server));
         for policy in ["allkeys-lfu", "noeviction"] {
             limit_memory(&server, policy, 90);
-            let folder = TempFolder::new();
+            let dir = TempDir::new();
             during_writes(
                 &server,
                 |_| "SET written 1".into(),
@@ -84,7 +84,7 @@ fn no_reading_tool_evicts_keys_or_makes_writes_fail() {
                     assert_scan_equals(&address, &file);
                     for line in [
                         format!("diff {address} {file}"),
-                        format!("backup {address} {}", folder.display()),
+                        format!("backup {address} {}", dir.display()),
                         format!("memory {address}"),
                         format!("check-move {address}"),
                         format!("cli -p {port} --scan"),
@@ -134,10 +134,10 @@ fn every_type_is_read_in_pieces_from_a_full_server() {
 fn a_value_that_fits_neither_whole_nor_in_pieces_is_not_read() {
     let server = source(Kind::Stock);
     eval(&server, "redis.call('RPUSH', 'list', ('x'):rep(3000000))");
-    let (address, file, folder) = (server.address(), save(&server), TempFolder::new());
+    let (address, file, dir) = (server.address(), save(&server), TempDir::new());
     limit_memory(&server, "allkeys-lru", 80);
     assert_output(balas(&format!("diff {address} {file}")), 2, "too large for the server's free memory");
-    assert_output(balas(&format!("backup {address} {} --scan", folder.display())), 1, "Raise maxmemory");
+    assert_output(balas(&format!("backup {address} {} --scan", dir.display())), 1, "Raise maxmemory");
     assert_eq!(server.info_number("evicted_keys"), 0);
 }
 
@@ -232,8 +232,8 @@ fn a_scan_that_finds_too_few_keys_is_no_success() {
         _ => server.call(words),
     };
     for answer in [repeats_one_name, loses_values] {
-        let (service, folder) = (ServiceLevel::start(&server, answer), TempFolder::new());
-        let line = format!("backup {} {} --scan --timeout 0", service.address, folder.display());
+        let (service, dir) = (ServiceLevel::start(&server, answer), TempDir::new());
+        let line = format!("backup {} {} --scan --timeout 0", service.address, dir.display());
         assert_output(balas(&line), 1, "only 1 of its 5 keys");
     }
     let service = ServiceLevel::start(&server, repeats_one_name);
@@ -264,24 +264,24 @@ fn evictions_during_the_run_are_reported() {
         server.call(words)
     };
     let server = Server::start(Kind::Stock, &["maxmemory-policy allkeys-random"]);
-    let (service, folder) = (ServiceLevel::start(&server, evicts), TempFolder::new());
+    let (service, dir) = (ServiceLevel::start(&server, evicts), TempDir::new());
     assert_output(
-        balas(&format!("backup {} {} --scan", service.address, folder.display())),
+        balas(&format!("backup {} {} --scan", service.address, dir.display())),
         0,
         "evicted 1 key",
     );
-    assert_output(balas(&format!("diff {} {}", service.address, folder.display())), 0, "evicted 1 key");
+    assert_output(balas(&format!("diff {} {}", service.address, dir.display())), 0, "evicted 1 key");
 }
 
 #[test]
 fn one_shard_that_poses_as_a_server_is_rejected() {
-    let (cluster, folder) = (formed(Kind::Balas, 2), TempFolder::new());
+    let (cluster, dir) = (formed(Kind::Balas, 2), TempDir::new());
     let node = &cluster.nodes[0];
     let service = ServiceLevel::start(node, |words, server| {
         without_fields(&["redis_mode", "server_mode", "cluster_"], words, server)
     });
     assert_output(
-        balas(&format!("backup {} {} --scan", service.address, folder.display())),
+        balas(&format!("backup {} {} --scan", service.address, dir.display())),
         1,
         "only one shard",
     );
@@ -320,13 +320,13 @@ fn the_login_of_a_uri_is_not_mixed_with_another() {
     let [source, target] = [(); 2].map(|()| Server::start(Kind::Balas, &[]));
     run(&source, &["ACL SETUSER admin on >other ~* +@all", "CONFIG SET requirepass token"]);
     run(&target, &["ACL SETUSER admin on >secret ~* +@all", "CONFIG SET requirepass unknown"]);
-    let (from, to, folder) = (source.address(), target.address(), TempFolder::new());
+    let (from, to, dir) = (source.address(), target.address(), TempDir::new());
     let with_variables = |line: &str| {
         let variables = [("BALASCLI_USER", "admin"), ("REDISCLI_AUTH", "secret")];
         text(command(Kind::Balas, line).envs(variables).output().unwrap())
     };
     assert_output(
-        with_variables(&format!("backup redis://:token@{from} {} --scan", folder.display())),
+        with_variables(&format!("backup redis://:token@{from} {} --scan", dir.display())),
         0,
         "Saved",
     );

@@ -336,7 +336,7 @@ fn a_replica_that_has_missed_its_removal_joins_with_a_new_id() {
         removed.terminate();
         assert_output(balas(&format!("cluster remove-node {old_id} {}", seed.address())), 0, "has left");
         // It has missed the removal of another node, too.
-        let path = removed.folder.join("nodes.conf");
+        let path = removed.dir.join("nodes.conf");
         let gone = Server::new(Kind::Balas, &[]);
         let other =
             format!("{} {}@{} master - 0 0 0 disconnected\n", "f".repeat(40), gone.address(), gone.port);

@@ -4,7 +4,7 @@ use super::backup::{LIBRARY, formed};
 use super::manager::balas;
 use balas_tests::cluster::Cluster;
 use balas_tests::dataset::{assert_same, cluster_dataset, dataset, fill_server};
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::output::assert_output;
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
@@ -14,9 +14,9 @@ use std::fs;
 pub(super) const WITHOUT_STATE: &str = "ACL SETUSER default -restore-state";
 
 /// Returns the directory of a new backup.
-pub(super) fn save(server: &Server, folder: &TempFolder, name: &str) -> String {
-    assert_output(balas(&format!("backup {} {}", server.address(), folder.file(name))), 0, "Saved");
-    folder.file(name)
+pub(super) fn save(server: &Server, dir: &TempDir, name: &str) -> String {
+    assert_output(balas(&format!("backup {} {}", server.address(), dir.file(name))), 0, "Saved");
+    dir.file(name)
 }
 
 pub(super) fn run_all(server: &Server, lines: &[&str]) {
@@ -32,10 +32,10 @@ fn populate(server: &Server, prefix: &str, count: usize) {
 
 #[test]
 fn a_damaged_backup_or_an_unfit_target_changes_nothing() {
-    let ([source, target], folder) = ([(); 2].map(|()| Server::start(Kind::Balas, &[])), TempFolder::new());
+    let ([source, target], dir) = ([(); 2].map(|()| Server::start(Kind::Balas, &[])), TempDir::new());
     fill_server(&mut source.client(), "data", 3);
     run_all(&source, &["SETRANGE large 4000000 x", "SELECT 9", "SET other 1"]);
-    let directory = save(&source, &folder, "b");
+    let directory = save(&source, &dir, "b");
     target.ok(&["SET", "old", "1"]);
     let refused = |sources: &str, options: &str, reason: &str| {
         assert_output(balas(&format!("restore {sources} {}{options}", target.address())), 1, reason);
@@ -84,10 +84,10 @@ fn a_damaged_backup_or_an_unfit_target_changes_nothing() {
 
 #[test]
 fn keys_are_merged_replaced_or_selected() {
-    let ([source, target], folder) = ([(); 2].map(|()| Server::start(Kind::Balas, &[])), TempFolder::new());
+    let ([source, target], dir) = ([(); 2].map(|()| Server::start(Kind::Balas, &[])), TempDir::new());
     run_all(&source, &["MSET user:1 saved cart:1 saved", "SELECT 3", "SET user:3 saved"]);
     source.call(&["FUNCTION", "LOAD", LIBRARY]);
-    let directory = save(&source, &folder, "b");
+    let directory = save(&source, &dir, "b");
     for (sources, options, values, has_library) in [
         (directory.clone(), "--merge --match user:*", "saved live live live", false),
         (directory.clone(), "--replace --match user:*", "saved - live live", false),
@@ -111,9 +111,9 @@ fn keys_are_merged_replaced_or_selected() {
 
 #[test]
 fn evicted_keys_are_an_error_and_expired_ones_are_none() {
-    let (source, folder) = (Server::start(Kind::Balas, &["enable-debug-command yes"]), TempFolder::new());
+    let (source, dir) = (Server::start(Kind::Balas, &["enable-debug-command yes"]), TempDir::new());
     run_all(&source, &["DEBUG SET-ACTIVE-EXPIRE 0", "DEBUG POPULATE 500 key 10000", "SET gone 1 PX 1"]);
-    let directory = save(&source, &folder, "b");
+    let directory = save(&source, &dir, "b");
     let target = Server::start(Kind::Balas, &["maxmemory-policy allkeys-lru"]);
     let line = format!("restore {directory} {} --replace --no-memory-check", target.address());
     assert_output(balas(&line), 0, "Restored 500 keys; 1 more has expired");
@@ -129,7 +129,7 @@ fn values_of_all_forms_and_sizes_reach_all_servers() {
     if !kinds.into_iter().all(Kind::is_installed) {
         return;
     }
-    let (servers, folder) = (Server::start_all(&kinds, &["repl-diskless-sync-delay 0"]), TempFolder::new());
+    let (servers, dir) = (Server::start_all(&kinds, &["repl-diskless-sync-delay 0"]), TempDir::new());
     let mut client = servers[0].client();
     fill_server(&mut client, "data", 1);
     let long = "element ".repeat(1000);
@@ -157,7 +157,7 @@ fn values_of_all_forms_and_sizes_reach_all_servers() {
     let (expected, pending) = (dataset(&mut client), client.call_line("XPENDING stream group"));
     // Each server gets the files of the one before it.
     for (from, to) in [(0, 1), (1, 2), (2, 1), (1, 0)] {
-        let directory = save(&servers[from], &folder, &format!("{from}-{to}"));
+        let directory = save(&servers[from], &dir, &format!("{from}-{to}"));
         assert_output(
             balas(&format!("restore {directory} {} --replace", servers[to].address())),
             0,
@@ -171,7 +171,7 @@ fn values_of_all_forms_and_sizes_reach_all_servers() {
             assert_eq!(times.texts(), ["9999999999999", "-1"], "{key} in {:?}", kinds[to]);
         }
     }
-    let line = format!("restore {} {}", folder.file("1-0"), servers[3].address());
+    let line = format!("restore {} {}", dir.file("1-0"), servers[3].address());
     assert_output(balas(&line), 1, "has fields that expire, which need Redis 7.4 or Valkey 9");
     assert_output(
         balas(&format!("{line} --match [^t]*")),
@@ -182,7 +182,7 @@ fn values_of_all_forms_and_sizes_reach_all_servers() {
 
 #[test]
 fn an_interrupted_restore_continues_unless_a_master_has_lost_its_keys() {
-    let (source, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
+    let (source, dir) = (Server::start(Kind::Balas, &[]), TempDir::new());
     let mut cluster = formed(Kind::Balas, 2);
     // The second master gets keys only from the last file, and the first one has the checkpoint.
     let first = cluster.owner_of("balas:restore");
@@ -191,7 +191,7 @@ fn an_interrupted_restore_continues_unless_a_master_has_lost_its_keys() {
     let files = [(first, 90), (1 - first, 10)].map(|(master, count)| {
         source.ok(&["FLUSHALL"]);
         populate(&source, tag(master), count);
-        save(&source, &folder, &master.to_string()) + "/shard-1.rdb"
+        save(&source, &dir, &master.to_string()) + "/shard-1.rdb"
     });
     let line = format!("restore {} {}", files.join(" "), cluster.nodes[first].address());
     let continues = "Continuing an unfinished restore after 90 keys";
@@ -233,12 +233,12 @@ fn an_interrupted_restore_continues_unless_a_master_has_lost_its_keys() {
 
 #[test]
 fn a_restore_is_not_complete_while_a_failover_would_undo_it() {
-    let (cluster, folder) =
-        (Cluster::start(&[Kind::Balas; 2], &["repl-diskless-sync-delay 0"]), TempFolder::new());
+    let (cluster, dir) =
+        (Cluster::start(&[Kind::Balas; 2], &["repl-diskless-sync-delay 0"]), TempDir::new());
     cluster.form(1);
     let [master, replica] = &cluster.nodes[..] else { unreachable!() };
     master.ok(&["SET", "a", "saved"]);
-    let line = format!("restore {} {} --merge", save(master, &folder, "b"), master.address());
+    let line = format!("restore {} {} --merge", save(master, &dir, "b"), master.address());
     master.ok(&["SET", "a", "damaged"]);
     replica.wait_until_in_sync(master);
     run_all(master, &["ACL SETUSER default -psync -sync", "CLIENT KILL TYPE replica"]);
@@ -254,11 +254,11 @@ fn a_restore_is_not_complete_while_a_failover_would_undo_it() {
 
 #[test]
 fn a_target_that_cannot_take_all_keys_keeps_its_own() {
-    let (server, folder) = (Server::start(Kind::Balas, &["enable-debug-command yes"]), TempFolder::new());
+    let (server, dir) = (Server::start(Kind::Balas, &["enable-debug-command yes"]), TempDir::new());
     run_all(&server, &["DEBUG POPULATE 5000 key 1000", "ACL SETUSER few on nopass ~* +@all -restore"]);
     run_all(&server, &["ACL SETUSER careful on nopass ~* +@all -flushall -config -restore-state"]);
-    let line = format!("restore {} {} --replace", save(&server, &folder, "b"), server.address());
-    assert_output(balas(&format!("restore {} --dry-run", folder.file("b"))), 1, "specify the target address");
+    let line = format!("restore {} {} --replace", save(&server, &dir, "b"), server.address());
+    assert_output(balas(&format!("restore {} --dry-run", dir.file("b"))), 1, "specify the target address");
     assert_output(balas(&format!("{line} --user few -a x")), 1, "RESTORE of the key");
     server.ok(&["CONFIG", "SET", "maxmemory", &server.info("used_memory")]);
     assert_output(
@@ -273,26 +273,26 @@ fn a_target_that_cannot_take_all_keys_keeps_its_own() {
 
 #[test]
 fn a_collection_that_is_evicted_half_way_is_an_error() {
-    let (source, folder) = (Server::start(Kind::Balas, &["rdbcompression no"]), TempFolder::new());
+    let (source, dir) = (Server::start(Kind::Balas, &["rdbcompression no"]), TempDir::new());
     let mut client = source.client();
     (0..600).for_each(|n| drop(client.call(&["SADD", "large", &format!("{n:10000}")])));
     let target = Server::start(Kind::Balas, &["maxmemory-policy allkeys-lru"]);
     run_all(&target, &[WITHOUT_STATE]);
     target.ok(&["CONFIG", "SET", "maxmemory", &(target.info_number("used_memory") + 4_000_000).to_string()]);
-    let line = format!("restore {} {} --no-memory-check", save(&source, &folder, "b"), target.address());
+    let line = format!("restore {} {} --no-memory-check", save(&source, &dir, "b"), target.address());
     assert_output(balas(&line), 1, "of the 600 elements of 'large'");
     client.call(&["DEL", "large"]);
     (0..600).for_each(|n| drop(client.call(&["HSET", "large", &n.to_string(), &format!("{n:10000}")])));
     run_all(&source, &["HEXPIRE large 100000 FIELDS 1 0"]);
     let line =
-        format!("restore {} {} --merge --no-memory-check", save(&source, &folder, "timed"), target.address());
+        format!("restore {} {} --merge --no-memory-check", save(&source, &dir, "timed"), target.address());
     assert_output(balas(&line), 1, "of the 600 elements of 'large'");
     assert_eq!(target.ask_line("EXISTS large"), "0");
 }
 
 #[test]
 fn a_stream_that_exceeds_one_command_arrives_with_its_groups() {
-    let (source, folder) = (Server::start(Kind::Balas, &["rdbcompression no"]), TempFolder::new());
+    let (source, dir) = (Server::start(Kind::Balas, &["rdbcompression no"]), TempDir::new());
     let mut client = source.client();
     (1..=300).for_each(|n| drop(client.call(&["XADD", "s", &n.to_string(), "f", &format!("{n:5000}")])));
     run_all(
@@ -300,7 +300,7 @@ fn a_stream_that_exceeds_one_command_arrives_with_its_groups() {
         &["XGROUP CREATE s g 0", "XREADGROUP GROUP g c STREAMS s >", "XACK s g 9 200", "XGROUP CREATE s h 7"],
     );
     run_all(&source, &["XTRIM s MINID 4", "XDEL s 150 200 300", "PEXPIREAT s 9999999999999"]);
-    let backup = save(&source, &folder, "b");
+    let backup = save(&source, &dir, "b");
     let state = |server: &Server| {
         [
             "XRANGE s - +",

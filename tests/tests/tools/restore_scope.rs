@@ -4,7 +4,7 @@ use super::backup::formed;
 use super::manager::balas;
 use super::restore::{run_all, save};
 use balas_tests::cluster::Cluster;
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::load::Router;
 use balas_tests::output::assert_output;
 use balas_tests::sentinel;
@@ -41,11 +41,11 @@ fn found(server: &Server, index: &str) -> String {
 #[test]
 fn the_file_of_one_shard_changes_no_other_shard() {
     for kind in [Kind::Balas, Kind::Stock].into_iter().filter(|kind| kind.is_installed()) {
-        let (cluster, folder) = (formed(kind, 3), TempFolder::new());
+        let (cluster, dir) = (formed(kind, 3), TempDir::new());
         let seed = &cluster.nodes[1];
         write(&cluster, "old");
-        let (directory, saved) = (save(seed, &folder, "b"), ask_all(&cluster, "DBSIZE"));
-        let (listed, plain) = (format!("{directory}/shard-1.rdb"), folder.file("dump.rdb"));
+        let (directory, saved) = (save(seed, &dir, "b"), ask_all(&cluster, "DBSIZE"));
+        let (listed, plain) = (format!("{directory}/shard-1.rdb"), dir.file("dump.rdb"));
         fs::copy(&listed, &plain).unwrap();
         for (source, options, code, text, deletes) in [
             (&listed, "--replace --dry-run", 0, "keys in all databases, in slots 0-546", false),
@@ -87,9 +87,9 @@ fn the_file_of_one_shard_changes_no_other_shard() {
 #[test]
 fn no_shard_is_emptied_while_another_refuses_writes() {
     for kind in [Kind::Balas, Kind::Stock].into_iter().filter(|kind| kind.is_installed()) {
-        let (cluster, folder) = (formed(kind, 3), TempFolder::new());
+        let (cluster, dir) = (formed(kind, 3), TempDir::new());
         write(&cluster, "old");
-        let (directory, saved) = (save(&cluster.nodes[0], &folder, "b"), ask_all(&cluster, "DBSIZE"));
+        let (directory, saved) = (save(&cluster.nodes[0], &dir, "b"), ask_all(&cluster, "DBSIZE"));
         for node in &cluster.nodes {
             node.ok(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
             assert_output(restore(&directory, node, "--replace --wait 0"), 1, "NOREPLICAS");
@@ -108,13 +108,13 @@ fn no_shard_is_emptied_while_another_refuses_writes() {
 
 #[test]
 fn a_sentinel_stands_for_its_shard_of_a_cluster() {
-    let (cluster, folder) = (formed(Kind::Balas, 2), TempFolder::new());
+    let (cluster, dir) = (formed(Kind::Balas, 2), TempDir::new());
     let monitor = format!("sentinel monitor first 127.0.0.1 {} 1", cluster.nodes[0].port);
     let mut sentinel = Server::new(Kind::Balas, &[&monitor]);
     sentinel::launch(&mut sentinel);
     sentinel.wait_until_ready();
     write(&cluster, "old");
-    let (shard, all) = (save(&sentinel, &folder, "shard"), save(&cluster.nodes[0], &folder, "all"));
+    let (shard, all) = (save(&sentinel, &dir, "shard"), save(&cluster.nodes[0], &dir, "all"));
     let saved = ask_all(&cluster, "DBSIZE");
     for (source, target) in [(&shard, &cluster.nodes[1]), (&shard, &sentinel), (&all, &sentinel)] {
         write(&cluster, "new");
@@ -133,9 +133,9 @@ fn a_sentinel_stands_for_its_shard_of_a_cluster() {
 
 #[test]
 fn a_url_selects_one_database() {
-    let (server, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
+    let (server, dir) = (Server::start(Kind::Balas, &[]), TempDir::new());
     run_all(&server, &["FT.CREATE items SCHEMA n NUMERIC", "HSET a n 1", "SELECT 1", "SET b 1"]);
-    let line = format!("restore {} redis://{}", save(&server, &folder, "b"), server.address());
+    let line = format!("restore {} redis://{}", save(&server, &dir, "b"), server.address());
     let keys = || ["db0", "db1", "db2"].map(|db| server.info(db).chars().nth("keys=".len()).unwrap_or('0'));
     for (rest, code, expected) in [
         ("/1 --replace", 0, ['2', '1', '1']),
@@ -155,11 +155,11 @@ fn a_url_selects_one_database() {
 
 #[test]
 fn only_replacing_all_documents_replaces_an_index() {
-    let (cluster, folder) = (formed(Kind::Balas, 2), TempFolder::new());
+    let (cluster, dir) = (formed(Kind::Balas, 2), TempDir::new());
     let seed = &cluster.nodes[1];
     write(&cluster, "old");
     run_all(seed, &["FT.CREATE items PREFIX 1 old: SCHEMA n NUMERIC", "FT.ALIASADD live items"]);
-    let directory = save(seed, &folder, "b");
+    let directory = save(seed, &dir, "b");
     ask_all(&cluster, "FLUSHALL");
     assert_output(restore(&directory, seed, ""), 0, "is complete");
 
@@ -188,9 +188,9 @@ fn only_replacing_all_documents_replaces_an_index() {
 fn overwritten_and_deleted_keys_make_room() {
     for kind in [Kind::Balas, Kind::Stock].into_iter().filter(|kind| kind.is_installed()) {
         let directives = ["enable-debug-command yes", "repl-diskless-sync-delay 0", "maxmemory 35mb"];
-        let (server, folder) = (Server::start(kind, &directives), TempFolder::new());
+        let (server, dir) = (Server::start(kind, &directives), TempDir::new());
         run_all(&server, &["DEBUG POPULATE 2500 user 8000"]);
-        let directory = save(&server, &folder, "b");
+        let directory = save(&server, &dir, "b");
         for options in ["--merge", "--replace --match user:*"] {
             run_all(&server, &["DEL user:1"]);
             assert_output(restore(&directory, &server, options), 0, "2499 keys in database 0");
@@ -204,16 +204,16 @@ fn overwritten_and_deleted_keys_make_room() {
 fn the_indexes_of_the_files_and_of_the_target_need_room() {
     const CREATE: &str =
         "FT.CREATE notes SCHEMA t TEXT v VECTOR HNSW 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";
-    let ([source, target], folder) = ([(); 2].map(|()| Server::start(Kind::Balas, &[])), TempFolder::new());
+    let ([source, target], dir) = ([(); 2].map(|()| Server::start(Kind::Balas, &[])), TempDir::new());
     let mut client = source.client();
     for note in 0..500 {
         let words: Vec<String> = (0..200).map(|word| format!("w{note}x{word}")).collect();
         client.call(&["HSET", &note.to_string(), "t", &words.join(" ")]);
     }
-    let without_index = save(&source, &folder, "without");
+    let without_index = save(&source, &dir, "without");
     run_all(&source, &[CREATE]);
     assert_eq!(found(&source, "notes"), "500");
-    let with_index = save(&source, &folder, "with");
+    let with_index = save(&source, &dir, "with");
     for (server, room) in [(&source, 3_000_000), (&target, 2_000_000)] {
         server.ok(&["CONFIG", "SET", "maxmemory", &(server.info_number("used_memory") + room).to_string()]);
     }
@@ -227,13 +227,13 @@ fn the_indexes_of_the_files_and_of_the_target_need_room() {
     assert_output(restore(&without_index, &target, ""), 0, "Restored 500 keys");
     assert_output(restore(&with_index, &target, "--replace --slots 0-200"), 1, "and indexes them");
     run_all(&source, &["SET a no-document"]);
-    let with_string = save(&source, &folder, "string");
+    let with_string = save(&source, &dir, "string");
     assert_output(restore(&with_string, &target, "--merge --slots 15495"), 1, "and indexes them");
 }
 
 #[test]
 fn the_index_of_each_master_is_estimated_from_its_own_documents() {
-    let (cluster, folder) = (formed(Kind::Balas, 2), TempFolder::new());
+    let (cluster, dir) = (formed(Kind::Balas, 2), TempDir::new());
     let [first, second] = &cluster.nodes[..] else { unreachable!() };
     for (server, tag, field) in [(first, "{b}", "attachment"), (second, "{a}", "t")] {
         let mut client = server.client();
@@ -242,7 +242,7 @@ fn the_index_of_each_master_is_estimated_from_its_own_documents() {
             client.call(&["HSET", &format!("{tag}{note}"), field, &words.join(" ")]);
         }
     }
-    let backup = save(first, &folder, "b");
+    let backup = save(first, &dir, "b");
     for server in [first, second] {
         run_all(server, &["FLUSHALL SYNC"]);
         server.ok(&[
@@ -258,11 +258,11 @@ fn the_index_of_each_master_is_estimated_from_its_own_documents() {
 
 #[test]
 fn a_temporary_index_gets_no_keys_that_it_did_not_have() {
-    let (server, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
+    let (server, dir) = (Server::start(Kind::Balas, &[]), TempDir::new());
     run_all(&server, &["HSET a n 1", "FT.CREATE items SCHEMA n TAG"]);
-    let lasting = save(&server, &folder, "lasting");
+    let lasting = save(&server, &dir, "lasting");
     run_all(&server, &["FT.DROPINDEX items", "FT.CREATE items TEMPORARY 100000 SCHEMA n TAG"]);
-    let temporary = save(&server, &folder, "temporary");
+    let temporary = save(&server, &dir, "temporary");
     assert_output(restore(&lasting, &server, "--merge --dry-run"), 0, "'items' is TEMPORARY");
     assert_output(restore(&lasting, &server, "--replace"), 0, "is complete");
     // A temporary index would take the key along.
@@ -282,12 +282,12 @@ fn a_temporary_index_gets_no_keys_that_it_did_not_have() {
 
 #[test]
 fn a_temporary_index_deletes_no_restored_key_that_it_had_skipped() {
-    let (server, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
+    let (server, dir) = (Server::start(Kind::Balas, &[]), TempDir::new());
     // This hash arrives in parts.
     let value = "x".repeat(600_000);
     server.call(&["HSET", "old", "n", "1", "a", &value, "b", &value]);
     run_all(&server, &["FT.CREATE items TEMPORARY 100000 SKIPINITIALSCAN SCHEMA n TAG"]);
-    let backup = save(&server, &folder, "b");
+    let backup = save(&server, &dir, "b");
     run_all(&server, &["FT.DROPINDEX items"]);
     assert_output(restore(&backup, &server, "--replace"), 0, "is complete");
     run_all(&server, &["FT.DROPINDEX items", "ACL SETUSER default -restore-state"]);
@@ -299,9 +299,9 @@ fn a_temporary_index_deletes_no_restored_key_that_it_had_skipped() {
 fn an_alias_stays_unless_the_plan_names_it() {
     let (cluster, single) = (formed(Kind::Balas, 1), Server::start(Kind::Balas, &[]));
     for server in [&cluster.nodes[0], &single] {
-        let folder = TempFolder::new();
+        let dir = TempDir::new();
         run_all(server, &["FT.CREATE items SCHEMA n TAG", "FT.ALIASADD moved items", "HSET a n 1"]);
-        let directory = save(server, &folder, "b");
+        let directory = save(server, &dir, "b");
         run_all(server, &["FT.ALIASADD live items", "HSET b n 1"]);
         run_all(server, &["FT.CREATE later PREFIX 1 x SCHEMA n TAG", "FT.ALIASUPDATE moved later"]);
         assert_output(restore(&directory, server, "--replace"), 0, "the alias 'moved'");
@@ -312,9 +312,9 @@ fn an_alias_stays_unless_the_plan_names_it() {
 
 #[test]
 fn indexes_that_the_user_cannot_list_stay() {
-    let (server, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
+    let (server, dir) = (Server::start(Kind::Balas, &[]), TempDir::new());
     run_all(&server, &["FT.CREATE items SCHEMA n TAG", "HSET a n 1"]);
-    let directory = save(&server, &folder, "b");
+    let directory = save(&server, &dir, "b");
     run_all(&server, &["FT.CREATE later SCHEMA n TAG"]);
     for (rules, text) in [("-@admin", "Keeps any index"), ("-@admin -@search", "'items' was not created")] {
         run_all(
@@ -333,7 +333,7 @@ fn a_dump_with_few_slots_replaces_functions_if_all_slots_are_named() {
     let code = "#!lua name=shop\nredis.register_function('version', function() return 'new' end)";
     single.call(&["FUNCTION", "LOAD", code]);
     run_all(&single, &["SET a 1", "SAVE"]);
-    let dump = single.folder.join("dump.rdb").display().to_string();
+    let dump = single.dir.join("dump.rdb").display().to_string();
     for (options, text, version) in
         [("--merge", "pass --slots 0-16383", "old"), ("--merge --slots 0-16383", "library 'shop'", "new")]
     {
@@ -344,7 +344,7 @@ fn a_dump_with_few_slots_replaces_functions_if_all_slots_are_named() {
 
 #[test]
 fn a_replica_that_only_the_sentinel_knows_must_get_the_keys() {
-    let (master, folder) = (Server::start(Kind::Balas, &["repl-diskless-sync-delay 0"]), TempFolder::new());
+    let (master, dir) = (Server::start(Kind::Balas, &["repl-diskless-sync-delay 0"]), TempDir::new());
     let replica = Server::start(Kind::Balas, &[&format!("replicaof 127.0.0.1 {}", master.port)]);
     replica.wait_until_linked();
     let mut sentinel =
@@ -355,7 +355,7 @@ fn a_replica_that_only_the_sentinel_knows_must_get_the_keys() {
         !sentinel.call(&["SENTINEL", "REPLICAS", "m"]).items().is_empty()
     });
     master.ok(&["SET", "a", "1"]);
-    let backup = save(&sentinel, &folder, "b");
+    let backup = save(&sentinel, &dir, "b");
     assert!(!restore(&backup, &sentinel, "--replace").1.contains("Warning"));
     run_all(&master, &["ACL SETUSER default -psync -sync", "CLIENT KILL TYPE replica"]);
     assert_output(restore(&backup, &sentinel, "--replace --wait 0"), 0, "is missing the restored keys");
@@ -364,7 +364,7 @@ fn a_replica_that_only_the_sentinel_knows_must_get_the_keys() {
 #[test]
 fn a_function_that_has_moved_returns_to_its_library() {
     for kind in [Kind::Balas, Kind::Stock].into_iter().filter(|kind| kind.is_installed()) {
-        let (server, folder) = (Server::start(kind, &["repl-diskless-sync-delay 0"]), TempFolder::new());
+        let (server, dir) = (Server::start(kind, &["repl-diskless-sync-delay 0"]), TempDir::new());
         let load = |(library, function): (&str, &str)| {
             let code = format!(
                 "#!lua name={library}\nredis.register_function('{function}', function() return '{library}' end)"
@@ -372,7 +372,7 @@ fn a_function_that_has_moved_returns_to_its_library() {
             assert_eq!(server.call(&["FUNCTION", "LOAD", "REPLACE", &code]).to_string(), library);
         };
         [("a", "moved"), ("b", "old")].into_iter().for_each(load);
-        let backup = save(&server, &folder, "b");
+        let backup = save(&server, &dir, "b");
         [("a", "new"), ("b", "moved")].into_iter().for_each(load);
         assert_output(
             balas(&format!("restore {backup} {} --replace", server.address())),
@@ -385,7 +385,7 @@ fn a_function_that_has_moved_returns_to_its_library() {
 
 #[test]
 fn replacing_restores_the_options_that_ft_info_omits() {
-    let (server, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
+    let (server, dir) = (Server::start(Kind::Balas, &[]), TempDir::new());
     let create = |ef: u32, phonetic: &str| {
         run_all(&server, &["FLUSHALL", &format!("FT.CREATE t SCHEMA t TEXT{phonetic}")]);
         run_all(
@@ -396,7 +396,7 @@ fn replacing_restores_the_options_that_ft_info_omits() {
         );
     };
     create(77, " PHONETIC dm:en");
-    let backup = save(&server, &folder, "b");
+    let backup = save(&server, &dir, "b");
     create(10, "");
     assert_output(restore(&backup, &server, "--replace"), 0, "the index 'v'");
     assert!(server.ask_line("FT._SHARD DEFINITION v").contains("77"));

@@ -3,7 +3,7 @@
 use super::backup::{LIBRARY, formed};
 use super::manager::balas;
 use super::restore::{WITHOUT_STATE, run_all, save};
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::output::assert_output;
 use balas_tests::resp::Client;
 use balas_tests::server::{Kind, Server, both};
@@ -54,7 +54,7 @@ fn the_state_is_in_all_files_and_stock_skips_it() {
 
 #[test]
 fn replicas_follow_the_state_and_refuse_backups() {
-    let (master, folder) = (Server::start(Kind::Balas, &QUICK), TempFolder::new());
+    let (master, dir) = (Server::start(Kind::Balas, &QUICK), TempDir::new());
     let follow = |kind, load: &str| {
         let replica = Server::start(
             kind,
@@ -71,7 +71,7 @@ fn replicas_follow_the_state_and_refuse_backups() {
     let mut tool = begin(&master);
     replicas.extend(["disabled", "swapdb"].map(|load| follow(Kind::Balas, load)));
     let own = &replicas[replicas.len() - 3..];
-    let back_up = |server: &Server| balas(&format!("backup {} {}", server.address(), folder.file("b")));
+    let back_up = |server: &Server| balas(&format!("backup {} {}", server.address(), dir.file("b")));
     own.iter().for_each(|replica| wait_for(replica, "unfinished"));
     [&master, &own[0]]
         .into_iter()
@@ -102,11 +102,11 @@ fn a_cache_evicts_for_its_clients_but_not_for_a_restore() {
 
 #[test]
 fn a_second_restore_is_kept_out_until_the_first_is_abandoned() {
-    let (cluster, folder) = (formed(Kind::Balas, 2), TempFolder::new());
+    let (cluster, dir) = (formed(Kind::Balas, 2), TempDir::new());
     let [first, second] = &cluster.nodes[..] else { unreachable!() };
     first.ok(&["SET", "b", "saved"]);
     second.ok(&["SET", "a", "saved"]);
-    let line = format!("restore {} {} --replace", save(first, &folder, "b"), first.address());
+    let line = format!("restore {} {} --replace", save(first, &dir, "b"), first.address());
     let mut tool = begin(second);
     assert_output(balas(&format!("{line} --wait 0")), 1, "Another restore is running");
     assert_output(balas(&format!("{line} --slots 0-8191")), 0, "is complete");
@@ -124,11 +124,11 @@ fn a_second_restore_is_kept_out_until_the_first_is_abandoned() {
 #[test]
 fn a_full_server_takes_its_own_backup_without_a_changed_setting() {
     for kind in both() {
-        let (server, folder) = (Server::start(kind, &QUICK), TempFolder::new());
+        let (server, dir) = (Server::start(kind, &QUICK), TempDir::new());
         // The allocator adds almost a quarter to this size.
         run_all(&server, &["DEBUG POPULATE 3000 key 4100", "ACL SETUSER plain on nopass ~* +@all -config"]);
         server.call(&["FUNCTION", "LOAD", LIBRARY]);
-        let (limit, backup) = (limit_to_present(&server, 0), save(&server, &folder, "b"));
+        let (limit, backup) = (limit_to_present(&server, 0), save(&server, &dir, "b"));
         for (db, limit, fits) in [("", limit, true), ("/0", limit, true), ("", limit / 3 * 2, false)] {
             server.ok(&["CONFIG", "SET", "maxmemory", &limit.to_string()]);
             let (code, text) =
@@ -143,14 +143,14 @@ fn a_full_server_takes_its_own_backup_without_a_changed_setting() {
 #[test]
 fn a_large_value_evicts_no_other_key() {
     for kind in both() {
-        let (server, folder) = (Server::start(kind, &QUICK), TempFolder::new());
+        let (server, dir) = (Server::start(kind, &QUICK), TempDir::new());
         run_all(
             &server,
             &["CONFIG SET rdbcompression no maxmemory-policy allkeys-lru", "SETRANGE string 6000000 x"],
         );
         let mut client = server.client();
         (0..600).for_each(|n| drop(client.call(&["XADD", "stream", "*", "f", &format!("{n:10000}")])));
-        let line = format!("restore {} {} --merge", save(&server, &folder, "b"), server.address());
+        let line = format!("restore {} {} --merge", save(&server, &dir, "b"), server.address());
         limit_to_present(&server, 4_000_000);
         assert_output(balas(&format!("{line} --match stream")), 0, "is complete");
         assert_output(balas(&format!("{line} --match string")), i32::from(kind != Kind::Balas), "");
@@ -161,16 +161,16 @@ fn a_large_value_evicts_no_other_key() {
 #[test]
 fn a_complete_restore_outlasts_a_crash() {
     for kind in both() {
-        let (mut server, folder) = (Server::start(kind, &[QUICK[1], "save 3600 1"]), TempFolder::new());
+        let (mut server, dir) = (Server::start(kind, &[QUICK[1], "save 3600 1"]), TempDir::new());
         server.ok(&["SET", "a", "saved"]);
-        let line = format!("restore {} {} --replace", save(&server, &folder, "b"), server.address());
+        let line = format!("restore {} {} --replace", save(&server, &dir, "b"), server.address());
         assert_output(balas(&line), 0, "is complete");
         server.kill();
         server.restart();
         assert_eq!(server.call(&["KEYS", "*"]).texts(), ["a"], "{kind:?}");
-        save(&server, &folder, "c");
+        save(&server, &dir, "c");
 
-        let dump = server.folder.join("dump.rdb");
+        let dump = server.dir.join("dump.rdb");
         std::fs::remove_file(&dump).and_then(|()| std::fs::create_dir(&dump)).unwrap();
         assert_output(balas(&line.replace("--replace", "--merge --wait 0")), 1, "cannot save them");
     }
@@ -178,8 +178,8 @@ fn a_complete_restore_outlasts_a_crash() {
 
 #[test]
 fn the_limit_that_an_earlier_release_has_left_raised_is_set_back() {
-    let (server, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
-    let (backup, node) = (save(&server, &folder, "b"), server.address());
+    let (server, dir) = (Server::start(Kind::Balas, &[]), TempDir::new());
+    let (backup, node) = (save(&server, &dir, "b"), server.address());
     let limits = format!(r#"[{{"node":"{node}","bytes":{},"is_percentage":false}}]"#, 16 << 20);
     let mark = format!(r#"{{"job":"a","masters":[],"done":[0,0],"keys":0,"unix_ms":0,"limits":{limits}}}"#);
     for (options, raised, left) in
@@ -195,9 +195,9 @@ fn the_limit_that_an_earlier_release_has_left_raised_is_set_back() {
 #[test]
 fn the_aof_of_a_server_without_eval_stays_readable_for_stock() {
     let mut server = Server::start(Kind::Balas, &["appendonly yes", "rename-command EVAL hidden"]);
-    let folder = TempFolder::new();
+    let dir = TempDir::new();
     server.ok(&["SET", "a", "saved"]);
-    let line = format!("restore {} {} --replace", save(&server, &folder, "b"), server.address());
+    let line = format!("restore {} {} --replace", save(&server, &dir, "b"), server.address());
     assert_output(balas(&line), 0, "is complete");
     for kind in both() {
         server.restart_as(kind);
@@ -235,13 +235,13 @@ fn a_node_that_is_reset_forgets_its_restore() {
 
 #[test]
 fn a_note_that_only_a_replica_has_stops_no_backup_and_can_be_abandoned() {
-    let ([master, replica], folder) =
-        ([(); 2].map(|()| Server::start(Kind::Balas, &QUICK)), TempFolder::new());
+    let ([master, replica], dir) =
+        ([(); 2].map(|()| Server::start(Kind::Balas, &QUICK)), TempDir::new());
     run_all(&replica, &[&format!("REPLICAOF 127.0.0.1 {}", master.port), "CONFIG SET replica-read-only no"]);
     replica.wait_until_in_sync(&master);
     drop(begin(&replica));
     run_all(&replica, &["CONFIG SET replica-read-only yes"]);
-    save(&master, &folder, "b");
+    save(&master, &dir, "b");
     assert_output(balas(&format!("restore --abandon {}", master.address())), 0, "");
     wait_for(&replica, "none");
 }
@@ -249,13 +249,13 @@ fn a_note_that_only_a_replica_has_stops_no_backup_and_can_be_abandoned() {
 #[test]
 fn a_cache_without_the_state_loses_no_key_silently() {
     for kind in both() {
-        let (server, folder) = (Server::start(kind, &QUICK), TempFolder::new());
+        let (server, dir) = (Server::start(kind, &QUICK), TempDir::new());
         if kind == Kind::Balas {
             run_all(&server, &[WITHOUT_STATE]);
         }
         // The allocator adds almost a quarter to this size.
         run_all(&server, &["DEBUG POPULATE 400 key 33000"]);
-        let line = format!("restore {} {} --merge", save(&server, &folder, "b"), server.address());
+        let line = format!("restore {} {} --merge", save(&server, &dir, "b"), server.address());
         run_all(&server, &["FLUSHALL SYNC", "CONFIG SET maxmemory-policy volatile-lru"]);
         run_all(&server, &["SETRANGE own 6000000 x", "EXPIRE own 100000"]);
         limit_to_present(&server, 15_000_000);

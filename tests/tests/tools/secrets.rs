@@ -1,7 +1,7 @@
 //! No tool shows the password of a URL in an error.
 
 use super::manager::command;
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::output::text;
 use balas_tests::server::{Kind, Server};
 
@@ -31,7 +31,7 @@ const LINES: [&str; 20] = [
 
 #[test]
 fn errors_hide_the_passwords_of_urls() {
-    let (server, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
+    let (server, dir) = (Server::start(Kind::Balas, &[]), TempDir::new());
     for url in [
         "redis://ada:sesame@NODE",
         "redis://ada:sesame@NODEx",
@@ -44,7 +44,7 @@ fn errors_hide_the_passwords_of_urls() {
     ] {
         for line in LINES.map(|line| line.replace("URL", url).replace("NODE", &server.address())) {
             let (code, output) =
-                text(command(Kind::Balas, &line).current_dir(folder.join("")).output().unwrap());
+                text(command(Kind::Balas, &line).current_dir(dir.join("")).output().unwrap());
             assert!(code == Some(1) && !output.contains("sesame"), "{line}: {code:?}, {output}");
         }
     }

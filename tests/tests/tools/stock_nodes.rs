@@ -1,6 +1,6 @@
 //! `balas cluster …` with Redis nodes, and its error messages.
 
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::missing::tool;
 use balas_tests::server::{Kind, Server, free_ports, signal};
 use balas_tests::wait::{SOON, wait_until};
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// The folder and the ports of one test. When it is dropped, the nodes are stopped and the folder is removed.
 struct TestEnv {
-    dir: TempFolder,
+    dir: TempDir,
     /// The program of the nodes.
     server: String,
     /// The first of eight free ports.
@@ -23,7 +23,7 @@ struct TestEnv {
 impl TestEnv {
     fn new() -> TestEnv {
         TestEnv {
-            dir: TempFolder::new(),
+            dir: TempDir::new(),
             server: Kind::Stock.program().display().to_string(),
             port: free_ports(8),
         }

@@ -1,7 +1,7 @@
 //! The tools with `replication-mode sync`.
 
 use balas_tests::cluster::Cluster;
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::output::{assert_output, text};
 use balas_tests::sentinel::Group;
 use balas_tests::server::{Kind, Server, free_ports};
@@ -13,11 +13,11 @@ use std::process::{Command, Stdio};
 const SYNC: &str = "replication-mode sync";
 
 /// Runs `balas …` in a folder, and stops the cluster of that folder when it is dropped.
-struct Tools(TempFolder);
+struct Tools(TempDir);
 
 impl Tools {
     fn new() -> Tools {
-        Tools(TempFolder::new())
+        Tools(TempDir::new())
     }
 
     fn command(&self, line: &str) -> Command {

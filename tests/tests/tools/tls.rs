@@ -40,7 +40,7 @@ fn the_system_trust_store_without_hostname_verification_causes_one_warning() {
     authority.issue_for("node", &["localhost"]);
     let directives = [&authority.directives().join("\n"), &format!("tls-port {port}"), "tls-auth-clients no"];
     let _server = Server::start(Kind::Balas, &directives);
-    let (ca, uri) = (authority.folder.file("ca.crt"), format!("rediss://localhost:{port}"));
+    let (ca, uri) = (authority.dir.file("ca.crt"), format!("rediss://localhost:{port}"));
     for (options, warnings) in
         [(&[][..], 1), (&["--verify-hostname"], 0), (&["--cacert", &ca], 0), (&["--insecure"], 0)]
     {

@@ -37,7 +37,7 @@ fn metrics_can_require_a_user_who_may_run_info() {
     let objects: Vec<String> = denials.items().iter().map(|entry| entry.texts()[7].clone()).collect();
     assert_eq!(objects, ["info", "HTTP"]);
     wait_until("the audit log has both", SOON, || {
-        let log = std::fs::read_to_string(server.folder.join("audit.log")).unwrap();
+        let log = std::fs::read_to_string(server.dir.join("audit.log")).unwrap();
         log.contains(r#"["HTTP"],"result":"failed""#) && log.contains(r#"["INFO"],"result":"denied""#)
     });
     admin.ok(&["ACL", "SETUSER", "app", "+info"]);
@@ -77,8 +77,8 @@ fn protected_mode_refuses_other_addresses_than_loopback() {
 
 /// Sends GET with TLS, trusting `trusted`, with the certificate `node.crt` of `own` if there is one.
 fn get_securely(port: u16, path: &str, trusted: &Authority, own: Option<&Authority>) -> Option<Response> {
-    let file = |name| own.map(|own| own.folder.file(name)).unwrap_or_default();
-    let (cert_file, key_file, ca_file) = (file("node.crt"), file("node.key"), trusted.folder.file("ca.crt"));
+    let file = |name| own.map(|own| own.dir.file(name)).unwrap_or_default();
+    let (cert_file, key_file, ca_file) = (file("node.crt"), file("node.key"), trusted.dir.file("ca.crt"));
     let config = TlsContext::for_client(
         &TlsOptions { cert_file, key_file, ca_file, ..Default::default() },
         transport::ServerCheck::Issuer,
@@ -105,7 +105,7 @@ fn with_tls_only_probes_need_no_certificate() {
     server.ok(&["CONFIG", "SET", "http-tls-auth-clients", "no"]);
     assert_eq!(status("/metrics", None), 200);
 
-    let (certificate, key) = (other.folder.file("node.crt"), other.folder.file("node.key"));
+    let (certificate, key) = (other.dir.file("node.crt"), other.dir.file("node.key"));
     server.ok(&["CONFIG", "SET", "tls-cert-file", &certificate, "tls-key-file", &key]);
     assert_eq!(status("/metrics", None), 0, "the old certificate is still in use");
     assert_eq!(get_securely(port, "/metrics", &other, None).unwrap().status, 200);

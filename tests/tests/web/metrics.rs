@@ -1,7 +1,7 @@
 //! `/metrics` and `/figures`. `applications/` has the tests with redis_exporter and Prometheus.
 
 use super::start;
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::http::{connect, get, open_port};
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
@@ -19,9 +19,9 @@ fn metrics_are_compressed_on_request() {
     stream.read_to_end(&mut response).unwrap();
     let (head, body) = response.split_at(response.windows(4).position(|end| end == b"\r\n\r\n").unwrap() + 4);
     assert!(String::from_utf8_lossy(head).contains("content-encoding: gzip\r\n"));
-    let folder = TempFolder::new();
-    std::fs::write(folder.join("metrics.gz"), body).unwrap();
-    let output = Command::new("gzip").arg("-dc").arg(folder.join("metrics.gz")).output().unwrap();
+    let dir = TempDir::new();
+    std::fs::write(dir.join("metrics.gz"), body).unwrap();
+    let output = Command::new("gzip").arg("-dc").arg(dir.join("metrics.gz")).output().unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success() && text.contains("\nredis_up 1\n"), "{text}");
     assert!(3 * body.len() < text.len(), "{} of {} bytes", body.len(), text.len());

@@ -154,7 +154,7 @@ pub(crate) enum ClusterCommand {
 pub(crate) struct InspectArgs {
     /// The local deployment of `seed`. Set when the arguments are parsed.
     #[arg(skip)]
-    pub folder: Option<::local::folder::DeploymentFolder>,
+    pub dir: Option<::local::dir::DeploymentDir>,
     /// Print one line of JSON
     #[arg(long)]
     pub json: bool,

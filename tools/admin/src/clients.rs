@@ -7,7 +7,7 @@ use crate::program::{self, stock, suggest};
 use clap::Command;
 use common::connection::address_or_uri;
 use common::print_error;
-use local::folder::{DeploymentFolder, Role};
+use local::dir::{DeploymentDir, Role};
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -16,8 +16,8 @@ use survey::Error;
 
 pub fn run_cli(args: Vec<OsString>, builtin: cli::Builtin) -> ExitCode {
     let read_script = |path: &Path| Ok(config::text_file::content(&std::fs::read(path)?)?);
-    run(&stock::cli(), args, |args, folder| {
-        let wants_internal_addresses = folder.is_some_and(DeploymentFolder::has_mapped_ports);
+    run(&stock::cli(), args, |args, dir| {
+        let wants_internal_addresses = dir.is_some_and(DeploymentDir::has_mapped_ports);
         cli::run(args, cli::Builtin { read_script, wants_internal_addresses, ..builtin })
     })
 }
@@ -29,24 +29,24 @@ pub fn run_benchmark(args: Vec<OsString>) -> ExitCode {
 fn run(
     command: &Command,
     args: Vec<OsString>,
-    client: impl FnOnce(Vec<OsString>, Option<&DeploymentFolder>) -> ExitCode,
+    client: impl FnOnce(Vec<OsString>, Option<&DeploymentDir>) -> ExitCode,
 ) -> ExitCode {
     let line = ClientCommandLine::read(command, args);
     if line.asks_for_help {
         return program::print_help(command);
     }
-    let Ok((folder, first)) =
+    let Ok((dir, first)) =
         local_target(&line, command).inspect_err(|error| print_error!("balas: {error}"))
     else {
         return ExitCode::FAILURE;
     };
     if line.dir.is_none() && !line.has_address && !line.needs_no_server {
-        locate::mention_default_folders();
+        locate::mention_default_dirs();
     }
     // A password need not be UTF-8.
     let code = client(
         first.iter().map(|word| config::path_of(word).into_os_string()).chain(line.args).collect(),
-        folder.as_ref(),
+        dir.as_ref(),
     );
     if let Some(name) = line.similar.filter(|_| code != ExitCode::SUCCESS) {
         print_error!("Did you mean --{name}?");
@@ -58,20 +58,20 @@ fn run(
 fn local_target(
     line: &ClientCommandLine<'_>,
     command: &Command,
-) -> Result<(Option<DeploymentFolder>, Vec<String>), Error> {
+) -> Result<(Option<DeploymentDir>, Vec<String>), Error> {
     if let Some(dir) = &line.dir {
         if line.has_address {
             return Err(Error::Usage("pass either --dir or an address".into()));
         }
-        let folder = locate::open_any(dir)?;
-        let options = options_for(&folder, command)?;
-        return Ok((Some(folder), options));
+        let dir = locate::open_any(dir)?;
+        let options = options_for(&dir, command)?;
+        return Ok((Some(dir), options));
     }
     if is_cli(command)
         && !line.has_address
-        && let Some(folder) = locate::cluster_of_run()
+        && let Some(dir) = locate::cluster_of_run()
     {
-        return Ok((Some(folder), vec!["-c".into()]));
+        return Ok((Some(dir), vec!["-c".into()]));
     }
     Ok((None, Vec::new()))
 }
@@ -160,18 +160,18 @@ fn address_options(word: &OsStr) -> Option<Vec<OsString>> {
 }
 
 /// Returns the client options for connecting to the local deployment in `dir`.
-fn options_for(folder: &DeploymentFolder, command: &Command) -> Result<Vec<String>, Error> {
-    let scheme = if folder.has_tls() { "rediss" } else { "redis" };
-    let mut options = vec!["-u".to_owned(), format!("{scheme}://{}", locate::server_in(folder)?)];
-    if folder.with_role(Role::ClusterNode).next().is_some() {
+fn options_for(dir: &DeploymentDir, command: &Command) -> Result<Vec<String>, Error> {
+    let scheme = if dir.has_tls() { "rediss" } else { "redis" };
+    let mut options = vec!["-u".to_owned(), format!("{scheme}://{}", locate::server_in(dir)?)];
+    if dir.with_role(Role::ClusterNode).next().is_some() {
         options.push(if is_cli(command) { "-c" } else { "--cluster" }.into());
     }
-    if let Some(password) = folder.password() {
+    if let Some(password) = dir.password() {
         options.extend(["-a".into(), password]);
         options.extend(is_cli(command).then(|| "--no-auth-warning".into()));
     }
-    if folder.has_tls() {
-        let files = folder.nodes[0].files_for_clients();
+    if dir.has_tls() {
+        let files = dir.nodes[0].files_for_clients();
         options.extend(files.into_iter().flat_map(|(name, path)| [format!("--{name}"), path]));
     }
     Ok(options)

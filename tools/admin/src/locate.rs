@@ -14,7 +14,7 @@ use crate::args::{ClusterCommand, Command, DEFAULT_DIR, Login, SeedLocation, See
 use client::{ConnectionSettings, Address, Auth};
 use common::connection::{environment_has_address, member_address};
 use common::print_error;
-use local::folder::{Deployment, DeploymentFolder, NodeFolder, Role};
+use local::dir::{Deployment, DeploymentDir, NodeDir, Role};
 use local::process;
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpStream};
@@ -94,7 +94,7 @@ fn of_cluster_command(command: &mut ClusterCommand) -> Result<(), Error> {
     use ClusterCommand::{Check, CleanUp, Create, Down, Failover, FailoverTest, Recover, Resize, Restart};
     let seed = match command {
         Check(args) | Status(args) => {
-            args.folder = cluster_node(&mut args.seed, CommandEffect::Reads)?;
+            args.dir = cluster_node(&mut args.seed, CommandEffect::Reads)?;
             return Ok(());
         }
         Resize(ResizeCommand::RemoveNode(args)) => return cluster_of(&args.node, &mut args.change.seed),
@@ -145,21 +145,21 @@ fn cluster_of(node: &str, seed: &mut Seed) -> Result<(), Error> {
 }
 
 /// Returns the local deployment, if the node was found in one.
-fn cluster_node(seed: &mut Seed, effect: CommandEffect) -> Result<Option<DeploymentFolder>, Error> {
-    let folder = match &seed.place.options.nodes_dir {
-        Some(dir) => Some(DeploymentFolder::open(dir, Deployment::Cluster)?),
+fn cluster_node(seed: &mut Seed, effect: CommandEffect) -> Result<Option<DeploymentDir>, Error> {
+    let dir = match &seed.place.options.nodes_dir {
+        Some(dir) => Some(DeploymentDir::open(dir, Deployment::Cluster)?),
         None if is_named(&seed.place) => None,
-        None => DeploymentFolder::find(Path::new(DEFAULT_DIR), Deployment::Cluster)?.inspect(|_| {
+        None => DeploymentDir::find(Path::new(DEFAULT_DIR), Deployment::Cluster)?.inspect(|_| {
             if effect == CommandEffect::Writes {
                 announce(DEFAULT_DIR);
             }
         }),
     };
-    seed.node = match &folder {
-        Some(folder) => in_folder(folder, &mut seed.login)?,
+    seed.node = match &dir {
+        Some(dir) => in_dir(dir, &mut seed.login)?,
         None => at_address(&seed.place, &mut seed.login)?,
     };
-    Ok(folder)
+    Ok(dir)
 }
 
 /// Finds the seed Sentinel. The default address in the environment refers to a server, so it is ignored in favor of the
@@ -167,7 +167,7 @@ fn cluster_node(seed: &mut Seed, effect: CommandEffect) -> Result<Option<Deploym
 fn sentinel(seed: &mut SentinelSeed, effect: CommandEffect) -> Result<(), Error> {
     let login = &mut seed.login.servers;
     seed.sentinel = match &seed.place.options.nodes_dir {
-        Some(dir) => in_folder(&DeploymentFolder::open(dir, Deployment::Sentinel)?, login)?,
+        Some(dir) => in_dir(&DeploymentDir::open(dir, Deployment::Sentinel)?, login)?,
         None if seed.place.is_given() => {
             login.defaults = seed.place.access();
             login.defaults.port.get_or_insert(SENTINEL_PORT);
@@ -182,11 +182,11 @@ fn sentinel(seed: &mut SentinelSeed, effect: CommandEffect) -> Result<(), Error>
 }
 
 /// Returns the cluster of the enclosing `cluster run`, unless its command has chosen another default port.
-pub(crate) fn cluster_of_run() -> Option<DeploymentFolder> {
-    let folder = open_any(Path::new(&std::env::var_os("BALAS_DIR")?)).ok()?;
+pub(crate) fn cluster_of_run() -> Option<DeploymentDir> {
+    let dir = open_any(Path::new(&std::env::var_os("BALAS_DIR")?)).ok()?;
     let port: u16 = std::env::var("BALASCLI_PORT").ok()?.parse().ok()?;
-    let is_member = folder.with_role(Role::ClusterNode).any(|node| node.port == port);
-    is_member.then_some(folder)
+    let is_member = dir.with_role(Role::ClusterNode).any(|node| node.port == port);
+    is_member.then_some(dir)
 }
 
 fn sentinel_of_run() -> Option<Address> {
@@ -196,7 +196,7 @@ fn sentinel_of_run() -> Option<Address> {
 /// Finds the seed for a command that works with any kind of deployment.
 fn any_node(place: &SeedLocation, login: &mut Login, effect: CommandEffect) -> Result<Address, Error> {
     match &place.options.nodes_dir {
-        Some(dir) => in_folder(&open_any(dir)?, login),
+        Some(dir) => in_dir(&open_any(dir)?, login),
         None if is_named(place) => at_address(place, login),
         None => by_default(&DEFAULT_DIRS, SERVER_PORT, login, effect),
     }
@@ -210,34 +210,34 @@ fn at_address(place: &SeedLocation, login: &mut Login) -> Result<Address, Error>
 
 /// Chooses between the default port and the default directories.
 fn by_default(dirs: &[&'static str], port: u16, login: &mut Login, effect: CommandEffect) -> Result<Address, Error> {
-    let folders = running(dirs);
-    let is_at_port = |node: &NodeFolder| node.port == port && process::pid_of(node).is_some();
-    if let Some((_, folder)) = folders.iter().find(|(_, folder)| folder.nodes.iter().any(is_at_port)) {
+    let dirs = running(dirs);
+    let is_at_port = |node: &NodeDir| node.port == port && process::pid_of(node).is_some();
+    if let Some((_, dir)) = dirs.iter().find(|(_, dir)| dir.nodes.iter().any(is_at_port)) {
         if effect != CommandEffect::Writes && ConnectionSettings::password_of_environment().is_none() {
-            in_folder(folder, login)?;
+            in_dir(dir, login)?;
         }
-    } else if let [(dir, folder)] = &folders[..]
+    } else if let [(dir, dir)] = &dirs[..]
         && effect == CommandEffect::Reads
         && is_unused(port)
     {
         announce(dir);
-        return in_folder(folder, login);
+        return in_dir(dir, login);
     } else {
-        mention(&folders, port);
+        mention(&dirs, port);
     }
     Ok(Address::local(port))
 }
 
 /// Suggests running local deployments to a client that was given no address. They are not used automatically, because
 /// the client can write.
-pub(crate) fn mention_default_folders() {
+pub(crate) fn mention_default_dirs() {
     if !environment_has_address() {
         mention(&running(&DEFAULT_DIRS), SERVER_PORT);
     }
 }
 
-fn mention(folders: &[(&str, DeploymentFolder)], port: u16) {
-    for (dir, _) in folders.iter().filter(|_| is_unused(port)) {
+fn mention(dirs: &[(&str, DeploymentDir)], port: u16) {
+    for (dir, _) in dirs.iter().filter(|_| is_unused(port)) {
         print_error!("To use the nodes running in {dir}, pass --dir {dir}");
     }
 }
@@ -247,9 +247,9 @@ fn announce(dir: &str) {
 }
 
 /// Returns the folders in which a node runs.
-fn running(dirs: &[&'static str]) -> Vec<(&'static str, DeploymentFolder)> {
-    let folders = dirs.iter().filter_map(|dir| Some((*dir, open_any(Path::new(dir)).ok()?)));
-    folders.filter(|(_, folder)| folder.nodes.iter().any(|node| process::pid_of(node).is_some())).collect()
+fn running(dirs: &[&'static str]) -> Vec<(&'static str, DeploymentDir)> {
+    let dirs = dirs.iter().filter_map(|dir| Some((*dir, open_any(Path::new(dir)).ok()?)));
+    dirs.filter(|(_, dir)| dir.nodes.iter().any(|node| process::pid_of(node).is_some())).collect()
 }
 
 /// Whether nothing listens on a port of this machine. A server that hangs still uses its port.
@@ -258,40 +258,40 @@ fn is_unused(port: u16) -> bool {
         .is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
 }
 
-pub(crate) fn open_any(dir: &Path) -> Result<DeploymentFolder, Error> {
-    DeploymentFolder::open(dir, Deployment::Sentinel)
-        .or_else(|_| DeploymentFolder::open(dir, Deployment::Cluster))
+pub(crate) fn open_any(dir: &Path) -> Result<DeploymentDir, Error> {
+    DeploymentDir::open(dir, Deployment::Sentinel)
+        .or_else(|_| DeploymentDir::open(dir, Deployment::Cluster))
 }
 
 /// Returns the seed node of a local deployment, and uses its credentials as the defaults in `login`.
-fn in_folder(folder: &DeploymentFolder, login: &mut Login) -> Result<Address, Error> {
-    let Auth { password, socket, wants_internal_addresses, .. } = folder.auth()?;
+fn in_dir(dir: &DeploymentDir, login: &mut Login) -> Result<Address, Error> {
+    let Auth { password, socket, wants_internal_addresses, .. } = dir.auth()?;
     login.defaults.password = password;
-    login.defaults.has_tls = Some(folder.has_tls());
-    login.folder_tls = socket.tls;
+    login.defaults.has_tls = Some(dir.has_tls());
+    login.dir_tls = socket.tls;
     login.wants_internal_addresses = wants_internal_addresses;
-    Ok(first_in(folder).address())
+    Ok(first_in(dir).address())
 }
 
 /// Returns a node that knows the others, if possible one that runs.
-fn first_in(folder: &DeploymentFolder) -> &NodeFolder {
+fn first_in(dir: &DeploymentDir) -> &NodeDir {
     let first =
-        folder.nodes.iter().min_by_key(|node| (node.role == Role::Server, process::pid_of(node).is_none()));
+        dir.nodes.iter().min_by_key(|node| (node.role == Role::Server, process::pid_of(node).is_none()));
     first.expect("a deployment has a node")
 }
 
 /// Returns the node that a client should send commands to. In a Sentinel group, this is the current master.
-pub(crate) fn server_in(folder: &DeploymentFolder) -> Result<Address, Error> {
-    let first = first_in(folder);
+pub(crate) fn server_in(dir: &DeploymentDir) -> Result<Address, Error> {
+    let first = first_in(dir);
     // Another deployment may have taken over the ports.
     if process::pid_of(first).is_none() {
         let nodes = if first.role == Role::Sentinel { "Sentinel" } else { "node" };
-        return Err(Error::Usage(format!("no {nodes} is running in {}", folder.path.display())));
+        return Err(Error::Usage(format!("no {nodes} is running in {}", dir.path.display())));
     }
     if first.role != Role::Sentinel {
         return Ok(first.address());
     }
-    let logins = Logins::same(&folder.auth()?);
+    let logins = Logins::same(&dir.auth()?);
     let group = Survey::of_sentinels(&first.address(), &logins, Scope::FirstSentinel)?;
     match &group.first.views[..] {
         [view] => Ok(view.master_address()),

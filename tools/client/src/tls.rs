@@ -56,7 +56,7 @@ impl TlsFlags {
             cert_file: self.cert,
             key_file: self.key,
             ca_file: self.cacert,
-            ca_folder: self.cacertdir,
+            ca_dir: self.cacertdir,
             ciphers: self.ciphers,
             ciphersuites: self.ciphersuites,
             ..TlsOptions::default()

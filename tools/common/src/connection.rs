@@ -170,7 +170,7 @@ pub struct Login {
     pub defaults: ConnectionSettings,
     /// The certificates of the folder, for use without `--tls`.
     #[arg(skip)]
-    pub folder_tls: Option<Tls>,
+    pub dir_tls: Option<Tls>,
     /// Set for a folder whose nodes announce mapped ports.
     #[arg(skip)]
     pub wants_internal_addresses: bool,
@@ -220,8 +220,8 @@ impl Login {
     fn auth_of(&self, mut access: ConnectionSettings) -> Result<Auth, Error> {
         let has_tls_options = access.tls != TlsFlags::default();
         access.add_environment().map_err(|error| Error::Usage(error.to_string()))?;
-        let tls = if self.folder_tls.is_some() && !has_tls_options {
-            self.folder_tls.clone()
+        let tls = if self.dir_tls.is_some() && !has_tls_options {
+            self.dir_tls.clone()
         } else if access.uses_tls() {
             Some(access.tls.load().map_err(|error| Error::Usage(error.to_string()))?)
         } else if has_tls_options {

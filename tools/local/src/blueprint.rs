@@ -9,7 +9,7 @@
 mod nodes;
 
 use crate::directives::{Directive, Directives, describe};
-use crate::folder::{ACL_FILE, LOG_FILE, CreationRecord};
+use crate::dir::{ACL_FILE, LOG_FILE, CreationRecord};
 use crate::options::{NodeCounts, Options, Topology, StartCommand};
 use crate::{certificates, conf};
 use config::reader::{Origin, Reader};

@@ -1,6 +1,6 @@
 //! `down`: stops the nodes of a local deployment, even if its directory has been deleted.
 
-use crate::folder::{Deployment, DeploymentFolder, OUTPUT_FILE, Role};
+use crate::dir::{Deployment, DeploymentDir, OUTPUT_FILE, Role};
 use crate::process;
 use client::{Address, Client, Info};
 use common::approval::{ConfirmOptions, AffectedData, Keys, Loss, LossPermit, Plan};
@@ -24,14 +24,14 @@ pub fn run(
 ) -> Result<(), Error> {
     let path = resolved(dir);
     let orphans = orphans(dir);
-    let folder = if orphans.is_empty() && !removes {
-        Some(DeploymentFolder::open(dir, deployment)?)
+    let dir = if orphans.is_empty() && !removes {
+        Some(DeploymentDir::open(dir, deployment)?)
     } else {
-        DeploymentFolder::find(dir, deployment)?
+        DeploymentDir::find(dir, deployment)?
     };
-    let words = folder.as_ref().map_or(deployment.words(), DeploymentFolder::words);
-    let nodes = folder.as_ref().map_or(&[][..], |folder| &folder.nodes);
-    let mut plan = folder.as_ref().map(plan_stop).unwrap_or_default();
+    let words = dir.as_ref().map_or(deployment.words(), DeploymentDir::words);
+    let nodes = dir.as_ref().map_or(&[][..], |dir| &dir.nodes);
+    let mut plan = dir.as_ref().map(plan_stop).unwrap_or_default();
     let loss = |port| Loss::deletion(&Address::local(port), AffectedData::Keys(Keys::all()), None);
     if removes {
         plan.steps.extend(nodes.iter().map(|node| format!("Remove {}.", node.path.display())));
@@ -56,9 +56,9 @@ pub fn run(
         0 => print_line!("{} {} was running.", words.no_node, path.display()),
         stopped => print_line!("Stopped {} in {}.", words.count(stopped), path.display()),
     }
-    if let Some(folder) = folder.filter(|_| removes) {
-        folder.remove()?;
-        print_line!("Removed the files of {}.", words.count(folder.nodes.len()));
+    if let Some(dir) = dir.filter(|_| removes) {
+        dir.remove()?;
+        print_line!("Removed the files of {}.", words.count(dir.nodes.len()));
     }
     Ok(())
 }
@@ -76,10 +76,10 @@ pub fn loss_at_stop(client: &mut Client, keys: Keys) -> Option<Loss> {
 }
 
 /// Plans the shutdown of all running nodes, including those that cannot be queried.
-fn plan_stop(folder: &DeploymentFolder) -> Plan {
-    let auth = folder.auth().unwrap_or_default();
+fn plan_stop(dir: &DeploymentDir) -> Plan {
+    let auth = dir.auth().unwrap_or_default();
     let mut plan = Plan::default();
-    for node in folder.nodes.iter().filter(|node| process::pid_of(node).is_some()) {
+    for node in dir.nodes.iter().filter(|node| process::pid_of(node).is_some()) {
         plan.steps.push(format!("Stop {}.", node.address()));
         if node.role != Role::Sentinel
             && !node.directives().is("appendonly", "yes")

@@ -1,13 +1,13 @@
 //! Creates, starts and stops deployments on the local machine.
 //!
 //! Start at [`up::LocalDeployment`]. A [`blueprint::DeploymentTemplate`] turns the user's [`options::Options`] into config
-//! files, a `DeploymentFolder` holds them on disk, and [`process`] runs the nodes.
+//! files, a `DeploymentDir` holds them on disk, and [`process`] runs the nodes.
 
 #![forbid(unsafe_code)]
 
 mod certificates;
 mod directives;
-pub mod folder;
+pub mod dir;
 pub mod process;
 pub mod ports;
 pub mod options;

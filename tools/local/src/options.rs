@@ -1,7 +1,7 @@
 //! The options for a local deployment, and the check that an existing deployment matches them.
 
 use crate::directives::{Directive, Directives};
-use crate::folder::{Deployment, DeploymentFolder, Role, MessagePhrases};
+use crate::dir::{Deployment, DeploymentDir, Role, MessagePhrases};
 use config::quoted;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -23,8 +23,8 @@ pub enum Topology {
 }
 
 impl Topology {
-    pub fn of(folder: &DeploymentFolder) -> Topology {
-        match folder.nodes[0].role {
+    pub fn of(dir: &DeploymentDir) -> Topology {
+        match dir.nodes[0].role {
             Role::Standalone => Topology::Server,
             Role::ClusterNode => Topology::Cluster,
             Role::Server | Role::Sentinel => Topology::SentinelGroup,
@@ -150,48 +150,48 @@ impl Options {
     }
 
     /// Fails if the options conflict with an existing deployment. The options that created it always match.
-    pub(crate) fn require_match(&self, folder: &DeploymentFolder) -> Result<(), Error> {
-        let MessagePhrases { content, has_its, pronoun, .. } = folder.words();
-        let first = folder.nodes[0].directives();
+    pub(crate) fn require_match(&self, dir: &DeploymentDir) -> Result<(), Error> {
+        let MessagePhrases { content, has_its, pronoun, .. } = dir.words();
+        let first = dir.nodes[0].directives();
         let given = self.directives()?;
         let minimum = first.value("min-sync-replicas").and_then(|count| count.parse().ok()).unwrap_or(0);
         let given: Vec<String> = given.list.iter().map(Directive::text).collect();
         let has_settings = self.config.is_some() || !given.is_empty();
-        let conflict = if let Some(nodes) = self.other_nodes(folder) {
+        let conflict = if let Some(nodes) = self.other_nodes(dir) {
             nodes
         } else if self.sync && !first.is("replication-mode", "sync") {
             format!("{content} with asynchronous replication")
         } else if self.min_sync_replicas.is_some_and(|wanted| wanted != minimum) {
             format!("{content} with min-sync-replicas {minimum}")
-        } else if has_settings && folder.record().is_none_or(|record| record.settings != given) {
+        } else if has_settings && dir.record().is_none_or(|record| record.settings != given) {
             format!("{content} that already {has_its} settings")
-        } else if self.password.is_some() && self.password != folder.password() {
+        } else if self.password.is_some() && self.password != dir.password() {
             format!("{content} with a different password")
-        } else if self.tls && !folder.has_tls() {
+        } else if self.tls && !dir.has_tls() {
             format!("{content} without TLS")
         } else {
             return Ok(());
         };
         Err(Error::Usage(format!(
             "{} holds {conflict}; omit the option to resume {pronoun}, pass a different --dir, or run 'down --remove'",
-            folder.path.display()
+            dir.path.display()
         )))
     }
 
     /// Describes the existing nodes if they differ from what the options request.
-    fn other_nodes(&self, folder: &DeploymentFolder) -> Option<String> {
+    fn other_nodes(&self, dir: &DeploymentDir) -> Option<String> {
         let differs = |wanted: Option<u16>, have: u16| wanted.is_some_and(|wanted| wanted != have);
         let ports = |role| {
-            (folder.with_role(role).count() as u16, folder.with_role(role).next().map_or(0, |node| node.port))
+            (dir.with_role(role).count() as u16, dir.with_role(role).next().map_or(0, |node| node.port))
         };
-        let shape = Topology::of(folder);
+        let shape = Topology::of(dir);
         let ((servers, port), (sentinels, sentinel_port)) = (ports(shape.role()), ports(Role::Sentinel));
         let has_layout = self.shards.is_some() || self.replicas.is_some();
         let (is_other, text) = match shape {
             Topology::Server => (has_layout, format!("one server on port {port}")),
             Topology::Cluster => {
                 let wanted = self.cluster_counts(Some(servers)).map_or(0, |counts| counts.masters);
-                let masters = folder.record().map(|record| record.masters);
+                let masters = dir.record().map(|record| record.masters);
                 let shards =
                     masters.map(|masters| format!(", in {}", plural(masters, "shard"))).unwrap_or_default();
                 (

@@ -1,6 +1,6 @@
 //! Chooses free ports for a temporary cluster.
 
-use crate::folder::Role;
+use crate::dir::Role;
 use platform::tools::is_port_free;
 use std::ops::Range;
 use std::os::fd::OwnedFd;

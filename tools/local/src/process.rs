@@ -1,6 +1,6 @@
 //! Starts and stops the processes of nodes.
 
-use crate::folder::{NodeFolder, Role};
+use crate::dir::{NodeDir, Role};
 use client::{Auth, Client, ClientError};
 use common::print_error;
 use nix::sys::signal::{Signal, kill as send_signal};
@@ -42,7 +42,7 @@ pub struct Launcher {
 
 /// A node that this process has started.
 pub struct SpawnedNode {
-    pub node: NodeFolder,
+    pub node: NodeDir,
     child: Child,
     /// The size of the node's log before the start.
     log_start: u64,
@@ -84,7 +84,7 @@ impl Launcher {
     }
 
     /// Starts a node in its folder. The node gets its own process group, so that Ctrl-C does not send it a signal.
-    pub fn start(&self, node: &NodeFolder) -> Result<SpawnedNode, Error> {
+    pub fn start(&self, node: &NodeDir) -> Result<SpawnedNode, Error> {
         let output = File::create(node.output_path())
             .map_err(|error| Error::file("write", node.output_path(), error))?;
         let errors = output.try_clone().map_err(|error| Error::file("open", node.output_path(), error))?;
@@ -194,7 +194,7 @@ pub fn read_from(path: &Path, offset: u64) -> String {
 ///
 /// After a crash, the PID file remains, and another process can get the same ID. So the ID is valid only if the working
 /// directory of the process is the node's folder.
-pub fn pid_of(node: &NodeFolder) -> Option<Pid> {
+pub fn pid_of(node: &NodeDir) -> Option<Pid> {
     let pid: i32 = fs::read_to_string(node.pid_path()).ok()?.trim().parse().ok()?;
     // Zero and negative PIDs would refer to process groups.
     let pid = Some(pid).filter(|&pid| pid > 0).map(Pid::from_raw)?;
@@ -202,11 +202,11 @@ pub fn pid_of(node: &NodeFolder) -> Option<Pid> {
 }
 
 /// Kills a node with SIGKILL, so that it cannot save its data.
-pub fn kill(node: &NodeFolder) -> Result<(), Error> {
+pub fn kill(node: &NodeDir) -> Result<(), Error> {
     signal(node, Signal::SIGKILL)
 }
 
-pub fn signal(node: &NodeFolder, signal: Signal) -> Result<(), Error> {
+pub fn signal(node: &NodeDir, signal: Signal) -> Result<(), Error> {
     let pid = pid_of(node).ok_or_else(|| Error::refused(&node.address(), "is not running"))?;
     send_signal(pid, signal)
         .map_err(|error| Error::file(&format!("send {signal} to the process in"), &node.path, error.into()))
@@ -216,13 +216,13 @@ pub fn signal(node: &NodeFolder, signal: Signal) -> Result<(), Error> {
 /// or after a timeout. Returns the number of nodes that were running.
 ///
 /// Sentinels are stopped before the other nodes, because they would replace a stopped master.
-pub fn stop_all(nodes: &[NodeFolder], interrupt: &Interrupt) -> Result<usize, Error> {
+pub fn stop_all(nodes: &[NodeDir], interrupt: &Interrupt) -> Result<usize, Error> {
     let (sentinels, servers): (Vec<_>, Vec<_>) = nodes.iter().partition(|node| node.role == Role::Sentinel);
     Ok(stop_together(&sentinels, interrupt)? + stop_together(&servers, interrupt)?)
 }
 
-fn stop_together(nodes: &[&NodeFolder], interrupt: &Interrupt) -> Result<usize, Error> {
-    let running = |&folder| Some(StoppingNode { folder, pid: pid_of(folder)?, log_start: 0 });
+fn stop_together(nodes: &[&NodeDir], interrupt: &Interrupt) -> Result<usize, Error> {
+    let running = |&dir| Some(StoppingNode { dir, pid: pid_of(dir)?, log_start: 0 });
     let mut stopping: Vec<StoppingNode<'_>> = nodes.iter().filter_map(running).collect();
     for node in &mut stopping {
         node.send_sigterm()?;
@@ -239,13 +239,13 @@ fn stop_together(nodes: &[&NodeFolder], interrupt: &Interrupt) -> Result<usize, 
         Ok((running == 0 || interrupt.count() > earlier_interrupts).then_some(()))
     });
     for node in stopping.iter().filter(|node| !node.has_stopped()) {
-        print_error!("balas: the node on port {} has not stopped: killing it", node.folder.port);
+        print_error!("balas: the node on port {} has not stopped: killing it", node.dir.port);
         // This fails only if the node has stopped in the meantime.
         let _ = send_signal(node.pid, Signal::SIGKILL);
     }
     for node in &stopping {
         // Most servers have already removed this file.
-        let _ = fs::remove_file(node.folder.pid_path());
+        let _ = fs::remove_file(node.dir.pid_path());
     }
     match waited {
         Ok(()) | Err(Error::TimedOut { .. }) => Ok(stopping.len()),
@@ -255,7 +255,7 @@ fn stop_together(nodes: &[&NodeFolder], interrupt: &Interrupt) -> Result<usize, 
 
 /// A running node that [`stop_all`] stops.
 struct StoppingNode<'a> {
-    folder: &'a NodeFolder,
+    dir: &'a NodeDir,
     pid: Pid,
     /// The size of the node's log before the last SIGTERM.
     log_start: u64,
@@ -263,11 +263,11 @@ struct StoppingNode<'a> {
 
 impl StoppingNode<'_> {
     fn send_sigterm(&mut self) -> Result<(), Error> {
-        self.log_start = log_len(self.folder);
+        self.log_start = log_len(self.dir);
         match send_signal(self.pid, Signal::SIGTERM) {
             // An error is expected if the node has stopped in the meantime.
             Err(error) if !self.has_stopped() => {
-                Err(Error::file("stop the process in", &self.folder.path, error.into()))
+                Err(Error::file("stop the process in", &self.dir.path, error.into()))
             }
             _ => Ok(()),
         }
@@ -277,19 +277,19 @@ impl StoppingNode<'_> {
     /// its last thread exits.
     fn has_stopped(&self) -> bool {
         let Some(is_zombie) = is_zombie(self.pid) else {
-            return pid_of(self.folder) != Some(self.pid);
+            return pid_of(self.dir) != Some(self.pid);
         };
-        let is_another = working_directory(self.pid).is_some_and(|dir| dir != self.folder.path);
+        let is_another = working_directory(self.pid).is_some_and(|dir| dir != self.dir.path);
         is_another || is_zombie
     }
 
     /// Whether the node has ignored the last SIGTERM. Redis does this while it writes its first AOF, and logs an error.
     fn has_failed_to_stop(&self) -> bool {
-        read_from(&self.folder.log_path(), self.log_start).contains(SHUTDOWN_ERROR)
+        read_from(&self.dir.log_path(), self.log_start).contains(SHUTDOWN_ERROR)
     }
 }
 
-pub fn log_len(node: &NodeFolder) -> u64 {
+pub fn log_len(node: &NodeDir) -> u64 {
     fs::metadata(node.log_path()).map_or(0, |log| log.len())
 }
 

@@ -6,7 +6,7 @@
 use crate::blueprint::DeploymentTemplate;
 use crate::certificates::Certificates;
 use crate::down;
-use crate::folder::{DeploymentFolder, NodeFolder, Role, MessagePhrases};
+use crate::dir::{DeploymentDir, NodeDir, Role, MessagePhrases};
 use crate::options::{Options, StartCommand};
 use crate::ports::ReservedPorts;
 use crate::process::{self, Launcher, SpawnedNode};
@@ -27,7 +27,7 @@ const WATCH_PERIOD_MS: u64 = 1000;
 
 /// A deployment in a folder, with the nodes that this process has started.
 pub struct LocalDeployment<'a> {
-    pub folder: DeploymentFolder,
+    pub dir: DeploymentDir,
     pub auth: Auth,
     words: MessagePhrases,
     started: Vec<SpawnedNode>,
@@ -55,17 +55,17 @@ impl<'a> LocalDeployment<'a> {
                 "the nodes in {dir} are still running, although their files were deleted. Stop them: {down}"
             )));
         }
-        let folder = if let Some(folder) = DeploymentFolder::find(dir, deployment)? {
-            options.require_match(&folder)?;
+        let dir = if let Some(dir) = DeploymentDir::find(dir, deployment)? {
+            options.require_match(&dir)?;
             if !options.data.is_empty() {
                 print_error!(
                     "note: --data is not loaded because the nodes already exist. Use 'balas restore' to load it."
                 );
             }
-            let stopped = folder.nodes.iter().filter(|node| process::pid_of(node).is_none());
+            let stopped = dir.nodes.iter().filter(|node| process::pid_of(node).is_none());
             let steps = stopped.map(|node| format!("Start {}.", node.address()));
             let Some(_) = approve(Plan::of_steps(steps))? else { return Ok(None) };
-            folder
+            dir
         } else {
             let blueprint = DeploymentTemplate::new(options)?;
             blueprint.print_notes();
@@ -74,36 +74,36 @@ impl<'a> LocalDeployment<'a> {
             let steps = paths.map(|path| format!("Create a node in {} and start it.", path.display()));
             let loads = options.data.iter().map(|path| format!("Load {}.", path.display()));
             let Some(_) = approve(Plan::of_steps(steps.chain(loads)))? else { return Ok(None) };
-            DeploymentFolder::create(dir, &nodes, &blueprint.record, options.tls)?
+            DeploymentDir::create(dir, &nodes, &blueprint.record, options.tls)?
         };
-        let mut local = LocalDeployment::new(folder, ports, options, interrupt)?;
+        let mut local = LocalDeployment::new(dir, ports, options, interrupt)?;
         local.auth.password = local.auth.password.take().or_else(ConnectionSettings::password_of_environment);
         Ok(Some(local))
     }
 
     /// Wraps a deployment directory, renewing any certificates that expire soon.
     pub fn new(
-        mut folder: DeploymentFolder,
+        mut dir: DeploymentDir,
         ports: ReservedPorts,
         options: &'a Options,
         interrupt: &'a Interrupt,
     ) -> Result<Self, Error> {
-        let renewed = if folder.has_tls() { Certificates::of(&folder.path).renew() } else { Ok(()) };
-        let auth = renewed.and_then(|()| folder.auth()).inspect_err(|_| folder.remove_created())?;
-        let words = folder.words();
+        let renewed = if dir.has_tls() { Certificates::of(&dir.path).renew() } else { Ok(()) };
+        let auth = renewed.and_then(|()| dir.auth()).inspect_err(|_| dir.remove_created())?;
+        let words = dir.words();
         let started = Vec::new();
-        Ok(LocalDeployment { folder, auth, words, started, options, interrupt, _ports: ports })
+        Ok(LocalDeployment { dir, auth, words, started, options, interrupt, _ports: ports })
     }
 
     /// Calls `start`, which starts the nodes and waits until they are ready, and cleans up if it fails.
     pub fn bring_up<T>(&mut self, start: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
-        let running = self.folder.nodes.iter().filter_map(process::pid_of).count();
+        let running = self.dir.nodes.iter().filter_map(process::pid_of).count();
         if running > 0 {
             let verb = if running == 1 { "was" } else { "were" };
             print_line!("{} {verb} already running.", self.words.count(running));
         }
         start(self).map_err(|error| {
-            if self.folder.is_new() {
+            if self.dir.is_new() {
                 return self.discard(error);
             }
             if self.started.is_empty() || matches!(error, Error::Interrupted) {
@@ -127,23 +127,23 @@ impl<'a> LocalDeployment<'a> {
         let has_logs = !self.started.is_empty();
         self.kill(|_| true);
         if let Error::DidNotStart { .. } = error {
-            error = check_ports_free(&self.folder.nodes).err().unwrap_or(error);
+            error = check_ports_free(&self.dir.nodes).err().unwrap_or(error);
         }
         if has_logs && !matches!(error, Error::Interrupted | Error::PortTaken { .. }) {
-            error = Error::Unhealthy(match self.folder.keep_logs() {
+            error = Error::Unhealthy(match self.dir.keep_logs() {
                 Ok(path) => {
                     format!("{error}\nThe nodes' logs and settings are in {}", path.display())
                 }
                 Err(cause) => format!("{error}\nThe logs cannot be kept: {cause}"),
             });
         }
-        self.folder.remove_created();
+        self.dir.remove_created();
         error
     }
 
     /// Tests the replication credentials, because a replica would retry a rejected login forever.
     pub fn check_replica_login(&self) -> Result<(), Error> {
-        let node = &self.folder.nodes[0];
+        let node = &self.dir.nodes[0];
         let setting = |name| node.setting(name).map(|value| bytes_of(&value).into_owned());
         let login = setting("masterauth").map(|password| setting("masteruser").into_iter().chain([password]));
         let Some(login) = login else { return Ok(()) };
@@ -164,7 +164,7 @@ impl<'a> LocalDeployment<'a> {
 
     /// Loads the files of `--data` if the nodes are new.
     pub fn load_data(&self) -> Result<(), Error> {
-        if self.folder.is_new() { self.restore(&self.options.data) } else { Ok(()) }
+        if self.dir.is_new() { self.restore(&self.options.data) } else { Ok(()) }
     }
 
     /// Loads a backup or RDB files. `balas restore` is a process of its own, because it writes to the standard output, which
@@ -175,7 +175,7 @@ impl<'a> LocalDeployment<'a> {
         }
         let program = process::this_program()?;
         let mut restore = Command::new(&program);
-        restore.args(["restore", "--replace", "--yes", "--dir"]).arg(&self.folder.path).arg("--").args(files);
+        restore.args(["restore", "--replace", "--yes", "--dir"]).arg(&self.dir.path).arg("--").args(files);
         // These credentials are meant for a different deployment.
         restore.env_remove("BALASCLI_USER").env_remove("BALASCLI_SENTINEL_AUTH");
         let output = restore.output().map_err(|error| Error::file("start", program, error))?;
@@ -188,18 +188,18 @@ impl<'a> LocalDeployment<'a> {
     }
 
     fn down_command(&self) -> String {
-        down_command(self.words.tool, &self.folder.path)
+        down_command(self.words.tool, &self.dir.path)
     }
 
     /// Starts the nodes of a role that do not run, and waits until they reply.
     pub fn start_stopped(&mut self, role: Role) -> Result<(), Error> {
         let stopped: Vec<_> =
-            self.folder.with_role(role).filter(|node| process::pid_of(node).is_none()).cloned().collect();
+            self.dir.with_role(role).filter(|node| process::pid_of(node).is_none()).cloned().collect();
         self.start(&stopped)
     }
 
     /// Starts nodes, and waits until they reply.
-    pub fn start(&mut self, stopped: &[NodeFolder]) -> Result<(), Error> {
+    pub fn start(&mut self, stopped: &[NodeDir]) -> Result<(), Error> {
         check_ports_free(stopped)?;
         let first = self.started.len();
         for node in stopped {
@@ -209,8 +209,8 @@ impl<'a> LocalDeployment<'a> {
     }
 
     /// Kills the selected nodes. Waits for those that this process has started, so that their ports are free.
-    pub fn kill(&mut self, is_selected: impl Fn(&NodeFolder) -> bool) {
-        for node in self.folder.nodes.iter().filter(|node| is_selected(node)) {
+    pub fn kill(&mut self, is_selected: impl Fn(&NodeDir) -> bool) {
+        for node in self.dir.nodes.iter().filter(|node| is_selected(node)) {
             // This fails if the node does not run.
             let _ = process::kill(node);
         }
@@ -251,7 +251,7 @@ impl<'a> LocalDeployment<'a> {
                 "{}, {} of {} up",
                 state(&mut clients),
                 clients.len(),
-                plural(self.folder.nodes.len(), "node")
+                plural(self.dir.nodes.len(), "node")
             );
             // Errors are ignored: if the terminal is closed, SIGHUP ends the loop.
             if is_terminal {
@@ -265,7 +265,7 @@ impl<'a> LocalDeployment<'a> {
             print_line!("");
         }
         let stopped =
-            process::stop_all(&self.folder.nodes, self.interrupt)? + down::kill_orphans(&self.folder.path)?;
+            process::stop_all(&self.dir.nodes, self.interrupt)? + down::kill_orphans(&self.dir.path)?;
         print_line!("Stopped {}. Run the same command to start {object} again.", self.words.count(stopped));
         Ok(())
     }
@@ -274,7 +274,7 @@ impl<'a> LocalDeployment<'a> {
     fn ask_nodes(&self) -> (Vec<(Role, Client)>, String) {
         let mut clients = Vec::new();
         let mut infos = Vec::new();
-        for node in &self.folder.nodes {
+        for node in &self.dir.nodes {
             let Ok(mut client) = Client::connect(&node.address(), &self.auth) else { continue };
             let Ok(info) = client.info() else { continue };
             clients.push((node.role, client));
@@ -288,7 +288,7 @@ impl<'a> LocalDeployment<'a> {
     }
 }
 
-fn check_ports_free(nodes: &[NodeFolder]) -> Result<(), Error> {
+fn check_ports_free(nodes: &[NodeDir]) -> Result<(), Error> {
     nodes.iter().try_for_each(|node| process::check_ports_free(node.role, &node.ports()))
 }
 

@@ -29,9 +29,9 @@ const CANDIDATE_DIALECTS: [Dialect; 3] = [Dialect::Redis88, Dialect::Redis74, Di
 
 fn dump_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let compress = cx.settings.rdb_compression;
-    let folder = cx.server.disk.saves().dialect();
-    let own = folder.get(cx.settings);
-    let fork = folder.fork(cx.settings);
+    let dir = cx.server.disk.saves().dialect();
+    let own = dir.get(cx.settings);
+    let fork = dir.fork(cx.settings);
     let payload = cx.keys.get(args.key()?).map(|entry| {
         let value = entry.value();
         let features = Features::of(&value);

@@ -10,7 +10,7 @@ use super::{
 use crate::{Disk, LoadError};
 use config::{Settings, strerror};
 use os::log;
-use persistence::storage::sync_folder;
+use persistence::storage::sync_dir;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -110,7 +110,7 @@ fn begin_revert(settings: &Settings) -> io::Result<Option<Revert>> {
     remove_data_files(settings)?;
     link_all(&files_of_set(&set)?, &set, &settings.dir)?;
     fs::rename(set.join(BACKUP_MARK), settings.dir.join(BACKUP_MARK))?;
-    sync_folder(&set)?;
+    sync_dir(&set)?;
     Ok(Some(Revert { chosen, replaced: replaced.as_deref().and_then(id_of) }))
 }
 
@@ -148,7 +148,7 @@ fn take_marker(dir: &Path) -> bool {
     if !marker.exists() {
         return false;
     }
-    let result = fs::remove_file(marker).and_then(|()| sync_folder(dir));
+    let result = fs::remove_file(marker).and_then(|()| sync_dir(dir));
     log::warning(&match &result {
         Ok(()) => format!(
             "Found {BACKUP_MARK}: this dataset replaces the data on the other nodes in the shard, if it loads"

@@ -4,7 +4,7 @@ use super::{SnapshotPurpose, Recipient, SnapshotFormat, Snapshots};
 use crate::write_back::WriteBack;
 use config::{Settings, strerror};
 use os::{clock, log};
-use persistence::storage::{TemporaryFile, parent_folder};
+use persistence::storage::{TemporaryFile, parent_dir};
 use session::Exclusive;
 use std::io;
 use std::path::Path;
@@ -189,7 +189,7 @@ fn write_dump<C>(
 ) -> io::Result<()> {
     let path = Path::new(&settings.dbfilename);
     let temporary = claim().and_then(|_claim| {
-        TemporaryFile::create(parent_folder(path).join(temporary_name)).inspect_err(|error| {
+        TemporaryFile::create(parent_dir(path).join(temporary_name)).inspect_err(|error| {
             let dir = std::env::current_dir().map_or("unknown".into(), |dir| dir.display().to_string());
             log::warning(&format!(
                 "Failed opening the temp RDB file {temporary_name} (in server root dir {dir}) for saving: {}",

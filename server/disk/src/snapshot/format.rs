@@ -81,16 +81,16 @@ impl Snapshots {
     /// oldest dialect that can represent the dataset.
     fn dialect_for(&self, format: &SnapshotFormat) -> Dialect {
         let settings = self.config.settings_shared();
-        let folder = &self.saves.dialect;
+        let dir = &self.saves.dialect;
         let features = match format.purpose {
-            _ if format.is_commands => return folder.get(&settings),
-            SnapshotPurpose::Dump | SnapshotPurpose::AofBase => return folder.for_file(&settings, self.data.keyspace()),
+            _ if format.is_commands => return dir.get(&settings),
+            SnapshotPurpose::Dump | SnapshotPurpose::AofBase => return dir.for_file(&settings, self.data.keyspace()),
             SnapshotPurpose::FunctionsForReplicas => Features::default(),
             SnapshotPurpose::Replicas => Features::of_dataset(self.data.keyspace()),
         };
         let oldest = |fork| Dialect::Redis70.or_newer(features, fork);
         match format.recipient {
-            Recipient::OwnFiles => oldest(folder.fork(&settings)),
+            Recipient::OwnFiles => oldest(dir.fork(&settings)),
             Recipient::Redis7 | Recipient::Balas => oldest(Fork::Redis),
             // Unless the data needs fork-specific types, all replicas get the same dialect and can share a snapshot.
             Recipient::Named(dialect) => {

@@ -118,7 +118,7 @@ fn dry_run(start: Start, loads: bool) -> Result<(), Failure> {
     }
     let aof = aof_names(&settings);
     if !settings.appendonly && Path::new(&aof.path(&aof.manifest())).exists() {
-        say!("WARNING: {} has an AOF, which is not loaded without 'appendonly yes'.", aof.folder);
+        say!("WARNING: {} has an AOF, which is not loaded without 'appendonly yes'.", aof.dir);
     }
     if !loads {
         say!("The data was not checked. To load it too, pass {LOAD_OPTION}.");

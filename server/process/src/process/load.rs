@@ -19,7 +19,7 @@ pub fn load(server: &Arc<Server>) -> Result<(), LoadError> {
     let sole = server.data.loading().begin_alone(server.gate.enter_exclusive().proof());
     let (files, is_marked) = server.disk.load_with_marker(|is_marked| {
         if settings.appendonly {
-            make_aof_folder(&settings)?;
+            make_aof_dir(&settings)?;
         }
         let files = load_files(server, &sole, Disk::new("."), is_marked)?;
         if is_marked {
@@ -119,7 +119,7 @@ pub fn take_role(server: &Server, settings: &Settings) {
     server.data.history().set_unknown(server.replication.is_replica());
 }
 
-fn make_aof_folder(settings: &Settings) -> Result<(), LoadError> {
+fn make_aof_dir(settings: &Settings) -> Result<(), LoadError> {
     let name = &settings.appenddirname;
     let path = PathBuf::from(name);
     match std::fs::create_dir(&path) {
@@ -128,7 +128,7 @@ fn make_aof_folder(settings: &Settings) -> Result<(), LoadError> {
                 io::ErrorKind::AlreadyExists => io::Error::from_raw_os_error(libc::ENOTDIR),
                 _ => error,
             };
-            Err(LoadError::AofFolder { name: name.clone(), source })
+            Err(LoadError::AofDir { name: name.clone(), source })
         }
         _ => Ok(()),
     }

@@ -10,7 +10,7 @@ use super::check::Violation;
 use super::data::Data;
 use super::network::{Barrier, Proxy};
 use super::scenario::settle;
-use super::server::Folder;
+use super::server::Dir;
 use super::world::{DOWN_AFTER_MS, Host, World};
 use crate::watch::HOLD_MS;
 
@@ -81,12 +81,12 @@ pub(super) fn run(world: &mut World) -> Result<(), Violation> {
 }
 
 /// Ends processes, and starts them again before Redis Sentinels would notice. Returns the time between.
-fn restart(world: &mut World, hosts: &[Host], folder: Folder) -> Result<i64, Violation> {
+fn restart(world: &mut World, hosts: &[Host], dir: Dir) -> Result<i64, Violation> {
     let longest_ms = if world.rng.bool() { 600 } else { DOWN_AFTER_MS - 1500 };
     let away_ms = world.rng.i64(0..longest_ms);
     hosts.iter().for_each(|&host| world.crash(host));
     world.pass(away_ms)?;
-    hosts.iter().for_each(|&host| world.start_server(host, folder));
+    hosts.iter().for_each(|&host| world.start_server(host, dir));
     Ok(away_ms)
 }
 
@@ -100,7 +100,7 @@ fn restart_master(world: &mut World, master: Host) -> Result<Expected, Violation
     let mut absent: Vec<Host> = world.sentinels().collect();
     absent.truncate([0, 0, 1, usize::MAX][world.rng.usize(..4)]);
     absent.iter().for_each(|&host| world.crash(host));
-    let away_ms = restart(world, &[master], Folder::Intact)?;
+    let away_ms = restart(world, &[master], Dir::Intact)?;
     world.pass(1000)?;
     absent.iter().for_each(|&host| world.repair(host, false));
     Ok(Expected { outage_ms: away_ms + HOLD_MS + 1000, kept: None })
@@ -108,11 +108,11 @@ fn restart_master(world: &mut World, master: Host) -> Result<Expected, Violation
 
 fn restart_master_without_data(world: &mut World, master: Host) -> Result<Expected, Violation> {
     let kept = Some(world.server(master).data);
-    let folder = [Folder::Behind(20), Folder::WithoutData, Folder::Lost][world.rng.usize(..3)];
+    let dir = [Dir::Behind(20), Dir::WithoutData, Dir::Lost][world.rng.usize(..3)];
     world.clients.fixed = Some(world.address(master));
-    let away_ms = restart(world, &[master], folder)?;
+    let away_ms = restart(world, &[master], dir)?;
     // Without its folder, the master does not know that it must wait.
-    Ok(Expected { outage_ms: away_ms + HOLD_MS, kept: kept.filter(|_| folder == Folder::Lost) })
+    Ok(Expected { outage_ms: away_ms + HOLD_MS, kept: kept.filter(|_| dir == Dir::Lost) })
 }
 
 fn restart_master_with_lagging_replicas(world: &mut World, master: Host) -> Result<Expected, Violation> {
@@ -122,7 +122,7 @@ fn restart_master_with_lagging_replicas(world: &mut World, master: Host) -> Resu
     world.pass(lag_ms)?;
     world.crash(master);
     replicas.iter().for_each(|&host| world.repair(host, false));
-    let away_ms = restart(world, &[master], Folder::Intact)?;
+    let away_ms = restart(world, &[master], Dir::Intact)?;
     Ok(Expected { outage_ms: away_ms + HOLD_MS, kept: None })
 }
 
@@ -135,21 +135,21 @@ fn crash_successor_too(world: &mut World, master: Host) -> Result<Expected, Viol
     let return_empty = world.rng.bool();
     replicas.iter().for_each(|&host| world.crash(host));
     if return_empty {
-        replicas.iter().for_each(|&host| world.start_server(host, Folder::WithoutData));
+        replicas.iter().for_each(|&host| world.start_server(host, Dir::WithoutData));
     }
     world.pass(gap_ms)?;
-    world.start_server(master, Folder::Intact);
+    world.start_server(master, Dir::Intact);
     world.pass(2 * FAILOVER_MS)?;
     if !return_empty {
-        replicas.iter().for_each(|&host| world.start_server(host, Folder::Intact));
+        replicas.iter().for_each(|&host| world.start_server(host, Dir::Intact));
     }
     Ok(Expected { outage_ms: FAILOVER_MS + HOLD_MS, kept })
 }
 
 fn restart_all_servers(world: &mut World, master: Host) -> Result<Expected, Violation> {
     world.crash(master);
-    let away_ms = restart(world, &replicas(world, master), Folder::Intact)?;
-    world.start_server(master, Folder::WithoutData);
+    let away_ms = restart(world, &replicas(world, master), Dir::Intact)?;
+    world.start_server(master, Dir::WithoutData);
     Ok(Expected {
         outage_ms: away_ms + FAILOVER_MS,
         kept: Some(world.server(replicas(world, master)[0]).data),
@@ -158,7 +158,7 @@ fn restart_all_servers(world: &mut World, master: Host) -> Result<Expected, Viol
 
 /// The configuration files are read-only, so each server starts with its first role.
 fn rolling_restart(world: &mut World, master: Host) -> Result<Expected, Violation> {
-    let first_ms = restart(world, &[master], Folder::Intact)?;
+    let first_ms = restart(world, &[master], Dir::Intact)?;
     settle(world)?;
     world.pass(2500)?;
     let replicas = replicas(world, master);
@@ -166,16 +166,16 @@ fn rolling_restart(world: &mut World, master: Host) -> Result<Expected, Violatio
         world.crash(host);
         world.server_mut(host).master = Some(world.address(master));
     }
-    let second_ms = restart(world, &replicas, Folder::Intact)?;
+    let second_ms = restart(world, &replicas, Dir::Intact)?;
     Ok(Expected { outage_ms: first_ms.max(second_ms) + HOLD_MS, kept: None })
 }
 
 fn rolling_restart_without_masterauth(world: &mut World, master: Host) -> Result<Expected, Violation> {
     world.server_mut(master).can_log_in = false;
     world.pass(2500)?;
-    let away_ms = restart(world, &[master], Folder::Intact)?;
+    let away_ms = restart(world, &[master], Dir::Intact)?;
     world.pass(15_000)?;
-    restart(world, &replicas(world, master), Folder::Intact)?;
+    restart(world, &replicas(world, master), Dir::Intact)?;
     world.pass(5000)?;
     world.server_mut(master).can_log_in = true;
     Ok(Expected { outage_ms: away_ms + HOLD_MS, kept: None })
@@ -195,8 +195,8 @@ fn disturb_the_others(world: &mut World, master: Host) -> Result<Expected, Viola
         world.give_new_address(sentinel);
         world.give_new_address(replicas[0]);
     }
-    let folder = if world.rng.bool() { Folder::Lost } else { Folder::Intact };
-    restart(world, &replicas, folder)?;
+    let dir = if world.rng.bool() { Dir::Lost } else { Dir::Intact };
+    restart(world, &replicas, dir)?;
     world.repair(sentinel, false);
     world.pass(15_000)?;
     Ok(Expected { outage_ms: 0, kept: None })
@@ -208,7 +208,7 @@ fn repeat_failovers(world: &mut World, _: Host) -> Result<Expected, Violation> {
         world.crash(master);
         settle(world)?;
         world.clients.fixed = Some(world.address(master));
-        world.start_server(master, Folder::Intact);
+        world.start_server(master, Dir::Intact);
         settle(world)?;
     }
     Ok(Expected { outage_ms: FAILOVER_MS, kept: None })
@@ -221,7 +221,7 @@ fn move_master(world: &mut World, master: Host) -> Result<Expected, Violation> {
     world.give_new_address(master);
     settle(world)?;
     world.server_mut(master).master = Some(world.address(world.master()));
-    world.start_server(master, Folder::Intact);
+    world.start_server(master, Dir::Intact);
     world.pass(15_000)?;
     Ok(Expected { outage_ms: FAILOVER_MS, kept: None })
 }
@@ -230,7 +230,7 @@ fn exchange_addresses(world: &mut World, master: Host) -> Result<Expected, Viola
     let replica = replicas(world, master)[0];
     [master, replica].into_iter().for_each(|host| world.crash(host));
     world.exchange_addresses(master, replica);
-    restart(world, &[master, replica], Folder::Intact)?;
+    restart(world, &[master, replica], Dir::Intact)?;
     Ok(Expected { outage_ms: WRONG_ROLE_MS, kept: None })
 }
 
@@ -269,7 +269,7 @@ fn restart_master_behind_firewall(world: &mut World, master: Host) -> Result<Exp
     world.clients.fixed = Some(world.address(master));
     world.network.barriers.insert(master, Barrier::Refuses);
     world.crash(master);
-    world.start_server(master, Folder::Intact);
+    world.start_server(master, Dir::Intact);
     world.pass(HOLD_MS + 500)?;
     world.network.barriers.clear();
     Ok(Expected { outage_ms: 2 * HOLD_MS, kept: None })
@@ -281,7 +281,7 @@ fn remove_container(world: &mut World, master: Host) -> Result<Expected, Violati
     world.crash(master);
     world.pass(2 * DOWN_AFTER_MS)?;
     world.network.barriers.clear();
-    world.start_server(master, Folder::Intact);
+    world.start_server(master, Dir::Intact);
     Ok(Expected { outage_ms: HOLD_MS, kept: None })
 }
 

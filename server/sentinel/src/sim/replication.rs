@@ -1,7 +1,7 @@
 //! What the simulated servers do without a Sentinel: they accept the writes of clients, and replicate them.
 
 use super::data::Data;
-use super::server::{Folder, Link};
+use super::server::{Dir, Link};
 use super::world::{Host, HostState, MASTER_NAME, World};
 use crate::Address;
 
@@ -60,7 +60,7 @@ impl World {
         let (now_ms, server) = (self.now_ms, self.server_mut(host));
         server.data = data;
         server.settle_ms.get_or_insert(now_ms + OBJECTION_MS);
-        if server.folder == Folder::Intact {
+        if server.dir == Dir::Intact {
             server.lineage.settle();
         }
         self.clients.accepted.push(data);

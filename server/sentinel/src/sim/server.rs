@@ -16,7 +16,7 @@ pub(super) enum Link {
 
 /// What a server finds when it starts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Folder {
+pub(super) enum Dir {
     Intact,
     /// Its files lack this many writes.
     Behind(u64),
@@ -52,7 +52,7 @@ pub(super) struct Server {
     /// Its last process was a master, and it has accepted no other since.
     pub was_master: bool,
     /// What this process has found at its start.
-    pub folder: Folder,
+    pub dir: Dir,
     /// The last process has ended in order.
     pub was_stopped: bool,
     /// When its master has ended in order.
@@ -73,7 +73,7 @@ impl Server {
             run_id,
             started_ms: now_ms,
             was_master: false,
-            folder: Folder::Intact,
+            dir: Dir::Intact,
             was_stopped: false,
             master_stopped_ms: None,
             master,
@@ -92,11 +92,11 @@ impl Server {
     }
 
     /// Starts a new process, with the role in `self.master`.
-    pub(super) fn restart(&mut self, run_id: String, now_ms: i64, folder: Folder, writes: &Writes) {
-        self.data = match folder {
-            Folder::Intact => self.data,
-            Folder::Behind(count) => writes.before(self.data, count),
-            Folder::WithoutData | Folder::Lost => Data::EMPTY,
+    pub(super) fn restart(&mut self, run_id: String, now_ms: i64, dir: Dir, writes: &Writes) {
+        self.data = match dir {
+            Dir::Intact => self.data,
+            Dir::Behind(count) => writes.before(self.data, count),
+            Dir::WithoutData | Dir::Lost => Data::EMPTY,
         };
         self.lineage = self.lineage(writes);
         if self.data == Data::EMPTY {
@@ -108,9 +108,9 @@ impl Server {
             self.lineage.push(Term::provisional(&run_id, 0));
         }
         (self.has_history, self.settle_ms) = (self.data != Data::EMPTY, None);
-        self.saved = self.saved.filter(|_| folder != Folder::Lost);
-        self.was_master &= folder != Folder::Lost;
-        self.folder = folder;
+        self.saved = self.saved.filter(|_| dir != Dir::Lost);
+        self.was_master &= dir != Dir::Lost;
+        self.dir = dir;
         self.watch = SentinelWatch::new(self.saved);
         self.watch.loaded(now_ms, start_role(&self.master));
         self.link = Link::Down { since_ms: now_ms, was_in_sync: false };
@@ -168,7 +168,7 @@ impl Server {
             self.master.is_none() && self.lineage.terms.iter().all(|term| term.is_provisional);
         watch_state.started_empty = watch_state.may_lack_data;
         watch_state.was_master = self.was_master && self.master.is_some();
-        watch_state.may_lack_data |= watch_state.was_master && self.folder != Folder::Intact;
+        watch_state.may_lack_data |= watch_state.was_master && self.dir != Dir::Intact;
         watch_state.is_planned_start = self.was_stopped && now_ms - self.started_ms < PLANNED_START_MS;
         watch_state.offset = writes.offset(self.data);
         if let Link::Down { since_ms, was_in_sync: true } = self.link

@@ -2,7 +2,7 @@
 
 use super::check::{Checker, Violation};
 use super::scenario::settle;
-use super::server::Folder;
+use super::server::Dir;
 use super::world::{Host, World};
 use protocol::link::grace_period_ms;
 
@@ -43,7 +43,7 @@ pub fn restart_whole_group(seed: u64, verbose: bool) -> Result<bool, Violation> 
         world.checker = Checker::new(world.sentinels().len());
     }
     in_any_order(&mut world, |world, host| match world.servers().contains(&host) {
-        true => world.start_server(host, Folder::Intact),
+        true => world.start_server(host, Dir::Intact),
         false => world.repair(host, false),
     })?;
     world.pass(HEALS_MS)?;

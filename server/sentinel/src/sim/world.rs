@@ -4,7 +4,7 @@ use super::check::{Checker, Violation};
 use super::data::{Data, Writes};
 use super::network::{Network, Proxy};
 use super::replication::Clients;
-use super::server::{Folder, Link, Server};
+use super::server::{Dir, Link, Server};
 use crate::{
     Action, Address, Conf, Cx, Event, Hello, Hosts, LinkId, Machine, MasterConf, MasterOptions, Notice,
     Purpose, Reply, Timing,
@@ -603,10 +603,10 @@ impl World {
             Process::Server(server) => {
                 let old = server.old_masters.get(chosen % server.old_masters.len().max(1)).cloned();
                 server.master = old.filter(|_| old_file).unwrap_or_else(|| server.master.clone());
-                let folders =
-                    [Folder::Intact, Folder::Intact, Folder::Behind(20), Folder::WithoutData, Folder::Lost];
-                let folder = folders[self.rng.usize(..folders.len())];
-                self.start_server(host, folder);
+                let dirs =
+                    [Dir::Intact, Dir::Intact, Dir::Behind(20), Dir::WithoutData, Dir::Lost];
+                let dir = dirs[self.rng.usize(..dirs.len())];
+                self.start_server(host, dir);
             }
             Process::Sentinel(sentinel) => {
                 let last = sentinel.files.len() - 1;
@@ -622,11 +622,11 @@ impl World {
     }
 
     /// Starts a server that has crashed.
-    pub(super) fn start_server(&mut self, host: Host, folder: Folder) {
-        self.trace(host, &format!("starts with {folder:?}"));
+    pub(super) fn start_server(&mut self, host: Host, dir: Dir) {
+        self.trace(host, &format!("starts with {dir:?}"));
         self.nodes[host].state = HostState::Running;
         if let Process::Server(server) = &mut self.nodes[host].process {
-            server.restart(random_id(&mut self.rng), self.now_ms, folder, &self.writes);
+            server.restart(random_id(&mut self.rng), self.now_ms, dir, &self.writes);
         }
     }
 

@@ -125,8 +125,8 @@ impl Host for NamespaceHost {
     }
 
     fn open_files(&self) -> usize {
-        let folder = self.with_process(|process| format!("/proc/{}/fd", process.pid()));
-        let descriptors = std::fs::read_dir(folder).expect("the server runs").flatten();
+        let dir = self.with_process(|process| format!("/proc/{}/fd", process.pid()));
+        let descriptors = std::fs::read_dir(dir).expect("the server runs").flatten();
         descriptors.flat_map(|descriptor| descriptor.path().read_link()).collect::<BTreeSet<_>>().len()
     }
 }

@@ -28,12 +28,12 @@ pub(crate) fn load_library(copies: usize) -> io::Result<()> {
 fn copy_library(number: usize) -> io::Result<PathBuf> {
     let program = std::env::current_exe()?;
     let library = program.with_file_name("deps/libbalas_simulated_node.so");
-    let folder = program.with_file_name("simulated-nodes");
-    let copy = folder.join(format!("{number}.so"));
+    let dir = program.with_file_name("simulated-nodes");
+    let copy = dir.join(format!("{number}.so"));
     let changed = library.metadata()?.modified()?;
     if !copy.metadata().and_then(|file| file.modified()).is_ok_and(|copied| copied > changed) {
-        let unfinished = folder.join(format!("{number}.{}", std::process::id()));
-        std::fs::create_dir_all(&folder)?;
+        let unfinished = dir.join(format!("{number}.{}", std::process::id()));
+        std::fs::create_dir_all(&dir)?;
         std::fs::copy(&library, &unfinished)?;
         std::fs::rename(&unfinished, &copy)?;
     }
@@ -43,7 +43,7 @@ fn copy_library(number: usize) -> io::Result<PathBuf> {
 pub(crate) struct SimulatedHost {
     pub ip: Mutex<Ipv4Addr>,
     /// The server's `dir`.
-    pub folder: PathBuf,
+    pub dir: PathBuf,
 }
 
 impl SimulatedHost {
@@ -65,7 +65,7 @@ impl Host for SimulatedHost {
         calls::start_in(
             process,
             Box::new(move || {
-                real::separate_folder();
+                real::separate_dir();
                 let code = library.serve(&args);
                 calls::end_process(ProcessState::Exited(code));
             }),
@@ -98,7 +98,7 @@ impl Host for SimulatedHost {
     }
 
     fn lose_unsynced_data(&self) {
-        kernel::now(|kernel, _| kernel.lose_unsynced_data(&self.folder)).expect("the files can be changed");
+        kernel::now(|kernel, _| kernel.lose_unsynced_data(&self.dir)).expect("the files can be changed");
     }
 
     fn set_ip(&self, ip: Ipv4Addr) {

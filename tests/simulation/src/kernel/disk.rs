@@ -32,8 +32,8 @@ impl Kernel {
 
     /// Cuts off all or a part of what was written to the files of a folder after they were synced. New names of files survive,
     /// as with the usual settings of ext4.
-    pub(crate) fn lose_unsynced_data(&mut self, folder: &Path) -> io::Result<()> {
-        let mut paths = fs::read_dir(folder)?
+    pub(crate) fn lose_unsynced_data(&mut self, dir: &Path) -> io::Result<()> {
+        let mut paths = fs::read_dir(dir)?
             .map(|entry| entry.map(|entry| entry.path()))
             .collect::<io::Result<Vec<_>>>()?;
         paths.sort();

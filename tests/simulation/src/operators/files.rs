@@ -15,9 +15,9 @@ pub(super) fn key(number: usize) -> String {
     format!("{PREFIX}{number:04}")
 }
 
-fn entries(folder: &Path) -> Vec<PathBuf> {
+fn entries(dir: &Path) -> Vec<PathBuf> {
     let mut paths =
-        Vec::from_iter(fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()));
+        Vec::from_iter(fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path()));
     paths.sort();
     paths
 }
@@ -27,9 +27,9 @@ fn is_named(path: &Path, beginning: &str) -> bool {
 }
 
 /// Removes everything but the configuration file and the files whose names begin with one of `kept`.
-pub(super) fn empty(folder: &Path, kept: &[&str]) {
+pub(super) fn empty(dir: &Path, kept: &[&str]) {
     let is_kept = |path: &Path| kept.iter().chain([&CONFIGURATION]).any(|name| is_named(path, name));
-    for path in entries(folder).into_iter().filter(|path| !is_kept(path)) {
+    for path in entries(dir).into_iter().filter(|path| !is_kept(path)) {
         if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }.expect("own files");
     }
 }
@@ -44,12 +44,12 @@ pub(super) fn copy(from: &Path, to: &Path) {
     }
 }
 
-pub(super) fn remove_aof(folder: &Path) {
-    let _ = fs::remove_dir_all(folder.join(AOF));
+pub(super) fn remove_aof(dir: &Path) {
+    let _ = fs::remove_dir_all(dir.join(AOF));
 }
 
 /// Writes the RDB file of another server. With `has_offset`, that has had replicas.
-pub(super) fn write_dump(folder: &Path, keys: &Keys, has_offset: bool) {
+pub(super) fn write_dump(dir: &Path, keys: &Keys, has_offset: bool) {
     let text = |text: &str| [&[text.len() as u8], text.as_bytes()].concat();
     let mut bytes = b"REDIS0011".to_vec();
     let replid = format!("{:f>40}", &keys.first().expect("a key")[PREFIX.len()..]);
@@ -62,27 +62,27 @@ pub(super) fn write_dump(folder: &Path, keys: &Keys, has_offset: bool) {
     keys.iter().for_each(|key| bytes.extend([vec![0], text(key), text("1")].concat()));
     // A checksum of 0 is not checked.
     bytes.extend([0xff, 0, 0, 0, 0, 0, 0, 0, 0]);
-    let path = folder.join("dump.rdb");
+    let path = dir.join("dump.rdb");
     // A new file, because the old one may have other names.
     let _ = fs::remove_file(&path);
     fs::write(path, bytes).expect("own files");
 }
 
 /// Cuts off a file from [`write_dump`] inside its last key.
-pub(super) fn truncate_dump(folder: &Path) {
-    let path = folder.join("dump.rdb");
+pub(super) fn truncate_dump(dir: &Path) {
+    let path = dir.join("dump.rdb");
     let bytes = fs::read(&path).expect("own files");
     fs::write(path, &bytes[..bytes.len() - 14]).expect("own files");
 }
 
 /// Returns the keys that a server would load from a directory.
-pub(super) fn keys_in(folder: &Path) -> Keys {
-    let mut paths = entries(&folder.join(AOF));
+pub(super) fn keys_in(dir: &Path) -> Keys {
+    let mut paths = entries(&dir.join(AOF));
     // The base is the first file, and `10` comes after `9`.
     paths.sort_by_key(|path| (!path.to_string_lossy().contains(".base."), path.as_os_str().len()));
     paths.retain(|path| is_named(path, "appendonly"));
     if paths.is_empty() {
-        paths.push(folder.join("dump.rdb"));
+        paths.push(dir.join("dump.rdb"));
     }
     let bytes: Vec<u8> = paths.iter().flat_map(fs::read).flatten().collect();
     let text = String::from_utf8_lossy(&bytes).into_owned();
@@ -91,6 +91,6 @@ pub(super) fn keys_in(folder: &Path) -> Keys {
 }
 
 /// Returns the directories with files that a server has set aside.
-pub(super) fn old_sets(folder: &Path) -> Vec<PathBuf> {
-    entries(folder).into_iter().filter(|path| is_named(path, "replaced-data-")).collect()
+pub(super) fn old_sets(dir: &Path) -> Vec<PathBuf> {
+    entries(dir).into_iter().filter(|path| is_named(path, "replaced-data-")).collect()
 }

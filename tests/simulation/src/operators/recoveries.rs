@@ -15,9 +15,9 @@ const MOVED_SLOT: &str = "3168";
 impl Operator<'_, '_> {
     /// Starts a stopped node with a truncated RDB file, and waits until it exits.
     pub(super) fn fail_to_load(&mut self, node: usize) {
-        files::remove_aof(&self.folder(node));
-        files::write_dump(&self.folder(node), &self.shard.new_keys(), false);
-        files::truncate_dump(&self.folder(node));
+        files::remove_aof(&self.dir(node));
+        files::write_dump(&self.dir(node), &self.shard.new_keys(), false);
+        files::truncate_dump(&self.dir(node));
         if self.shard.try_start(node, Duration::ZERO) {
             violation(&format!("server {node} has started with a truncated file"));
         }
@@ -25,12 +25,12 @@ impl Operator<'_, '_> {
 
     pub(super) fn abandon_restore(&mut self, node: usize, ms: u64) {
         let (_, before) = self.shard.heal("the shard is not ready");
-        let marker = self.folder(node).join(BACKUP_MARK);
+        let marker = self.dir(node).join(BACKUP_MARK);
         self.shard.stop(node, Cause::Shutdown);
         fs::write(&marker, "").expect("own files");
         self.fail_to_load(node);
         sleep(Duration::from_millis(ms));
-        fs::remove_file(self.folder(node).join("dump.rdb")).expect("own files");
+        fs::remove_file(self.dir(node).join("dump.rdb")).expect("own files");
         if !self.shard.try_start(node, Duration::ZERO) {
             // The server may refuse a marker without data. It may also have removed the marker itself.
             let _ = fs::remove_file(marker);

@@ -149,12 +149,12 @@ impl<'s, 'e> Shard<'s, 'e> {
                 self.timeout().as_millis()
             ),
         };
-        fs::write(self.servers.folder(node).join(CONFIGURATION), text).expect("own files");
+        fs::write(self.servers.dir(node).join(CONFIGURATION), text).expect("own files");
     }
 
     /// Whether the files of a node make it a master at its next start.
     pub(super) fn starts_as_master(&self, node: usize) -> bool {
-        let read = |name| fs::read_to_string(self.servers.folder(node).join(name)).unwrap_or_default();
+        let read = |name| fs::read_to_string(self.servers.dir(node).join(name)).unwrap_or_default();
         if self.is_cluster() {
             read("nodes.conf").contains("myself,master")
         } else {
@@ -184,7 +184,7 @@ impl<'s, 'e> Shard<'s, 'e> {
         let more_args: &[String] = if key_delay.is_zero() { &slow[..2] } else { &slow };
         self.servers.start_with_file(
             node,
-            &self.servers.folder(node).join(CONFIGURATION),
+            &self.servers.dir(node).join(CONFIGURATION),
             is_sentinel,
             more_args,
         );

@@ -22,8 +22,8 @@ fn pages() -> BTreeMap<PathBuf, String> {
     pages.push(("metrics.md".into(), metrics::page()));
     pages.push(("command-line.md".into(), admin::reference_page()));
     let note = format!("\n\n{MARK}{REWRITE} -->\n\n");
-    let folder = root().join("docs/reference");
-    pages.into_iter().map(|(name, text)| (folder.join(name), text.replacen("\n\n", &note, 1))).collect()
+    let dir = root().join("docs/reference");
+    pages.into_iter().map(|(name, text)| (dir.join(name), text.replacen("\n\n", &note, 1))).collect()
 }
 
 /// Returns words as code, with commas between them.

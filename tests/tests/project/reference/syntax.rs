@@ -157,11 +157,11 @@ fn each_keyword_in_the_parsers_of_modules_is_in_a_syntax() {
         text.starts_with(char::is_uppercase)
             && text.chars().all(|c| matches!(c, 'A'..='Z' | '0'..='9' | '_' | '-'))
     };
-    for (folder, files) in PARSERS {
+    for (dir, files) in PARSERS {
         for file in files.split(' ') {
-            let source = read(&root().join(format!("{folder}/{file}.rs")));
+            let source = read(&root().join(format!("{dir}/{file}.rs")));
             let missing = &source.split('"').filter(is_keyword).collect::<BTreeSet<_>>() - &known;
-            assert!(missing.is_empty(), "{folder}/{file}.rs: {missing:?}");
+            assert!(missing.is_empty(), "{dir}/{file}.rs: {missing:?}");
         }
     }
 }

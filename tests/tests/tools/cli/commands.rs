@@ -3,7 +3,7 @@
 use super::*;
 use balas_tests::certificates::Authority;
 use balas_tests::cluster::Cluster;
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::server::{Server, free_port};
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
@@ -38,7 +38,7 @@ fn replies_are_printed_like_stock_in_every_format() {
 #[test]
 fn options_work_like_stock() {
     let server = Server::start(Kind::Balas, &[]);
-    let script = server.folder.file("script.lua");
+    let script = server.dir.file("script.lua");
     std::fs::write(&script, "return {KEYS, ARGV}").unwrap();
     for line in [
         "-x echo",
@@ -100,9 +100,9 @@ fn redirects_are_followed() {
 
 #[test]
 fn tls_and_unix_sockets_work() {
-    let (authority, tls_port, folder) = (Authority::new(), free_port(), TempFolder::new());
+    let (authority, tls_port, dir) = (Authority::new(), free_port(), TempDir::new());
     authority.issue("client", "client");
-    let socket = folder.file("socket");
+    let socket = dir.file("socket");
     let mut directives = authority.directives();
     directives.extend([format!("tls-port {tls_port}"), format!("unixsocket {socket}")]);
     let _server = Server::start(Kind::Balas, &directives.iter().map(String::as_str).collect::<Vec<_>>());
@@ -159,7 +159,7 @@ fn hints_need_no_server() {
 #[test]
 fn the_debugger_steps_through_a_script() {
     let server = Server::start(Kind::Balas, &[]);
-    let script = server.folder.file("script.lua");
+    let script = server.dir.file("script.lua");
     std::fs::write(&script, "local a = redis.call('ping')\nreturn 1 + 1\n").unwrap();
     let [stock, balas] = [Kind::Stock, Kind::Balas].map(|kind| {
         let args = ["--ldb-sync-mode", "--eval", &script];

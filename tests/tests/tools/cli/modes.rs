@@ -1,7 +1,7 @@
 //! The modes in which the CLI chooses the commands.
 
 use super::*;
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::server::Server;
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
@@ -84,7 +84,7 @@ fn a_snapshot_replaces_a_longer_file_and_can_be_loaded() {
         let server = Server::start(Kind::Balas, &[diskless, "repl-diskless-sync-delay 0"]);
         server.ok(&["SET", "key", "value"]);
         let mut restored = Server::new(Kind::Balas, &[]);
-        let path = restored.folder.file("dump.rdb");
+        let path = restored.dir.file("dump.rdb");
         std::fs::write(&path, [0; 10_000]).unwrap();
         let (code, _, errors) = cli(server.port, &format!("--rdb {path}"), "");
         assert!(code == Some(0) && errors.contains("Transfer finished with success"), "{errors}");
@@ -105,8 +105,8 @@ fn latency_prints_one_result_to_a_pipe() {
 
 #[test]
 fn a_transfer_that_breaks_off_leaves_the_earlier_snapshot() {
-    let (listener, folder) = (TcpListener::bind("127.0.0.1:0").unwrap(), TempFolder::new());
-    let (port, path) = (listener.local_addr().unwrap().port(), folder.file("backup.rdb"));
+    let (listener, dir) = (TcpListener::bind("127.0.0.1:0").unwrap(), TempDir::new());
+    let (port, path) = (listener.local_addr().unwrap().port(), dir.file("backup.rdb"));
     std::fs::write(&path, "earlier").unwrap();
     let server = std::thread::spawn(move || {
         let (mut socket, _) = listener.accept().unwrap();
@@ -116,5 +116,5 @@ fn a_transfer_that_breaks_off_leaves_the_earlier_snapshot() {
     assert_eq!(cli(port, &format!("--rdb {path}"), "").0, Some(1));
     server.join().unwrap();
     assert_eq!(std::fs::read(&path).unwrap(), b"earlier");
-    assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 1);
+    assert_eq!(std::fs::read_dir(&dir).unwrap().count(), 1);
 }

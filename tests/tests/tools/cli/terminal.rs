@@ -18,7 +18,7 @@ impl Terminal {
     fn start(server: &Server, line: &str) -> Terminal {
         let pty = Pty::start((0, 0), |command| {
             command.args(["cli", "-p", &server.port.to_string()]).args(line.split_whitespace());
-            command.env("HOME", &*server.folder);
+            command.env("HOME", &*server.dir);
         });
         Terminal { pty, unread: String::new() }
     }
@@ -64,7 +64,7 @@ fn the_prompt_completes_hints_and_shows_the_state() {
 #[test]
 fn the_history_is_private_and_has_no_passwords() {
     let server = Server::start(Kind::Balas, &["requirepass secret"]);
-    let path = server.folder.join(".rediscli_history");
+    let path = server.dir.join(".rediscli_history");
     fs::write(&path, "echo old\n").unwrap();
     let mut terminal = Terminal::start(&server, "--askpass");
     terminal.expect("password: ").press("secret").expect("******").press("\r").expect("> ");

@@ -135,7 +135,7 @@ pub(super) const GROUPS: &[RowGroup] = &[
 ];
 
 fn conf(node: &Server) -> String {
-    fs::read_to_string(node.folder.join("redis.conf")).unwrap()
+    fs::read_to_string(node.dir.join("redis.conf")).unwrap()
 }
 
 /// Whether a line of ACL LIST begins like this, and whether the file has it.
@@ -191,14 +191,14 @@ fn delete_role(world: &mut World) -> Case {
 
 fn add_password(world: &mut World) -> Case {
     let password = format!("new-{}", world.round);
-    fs::write(world.folder.join("password"), &password).unwrap();
+    fs::write(world.dir.join("password"), &password).unwrap();
     let line = "change add-password shop --password-file password @";
     Case::on_all(line.into(), move |node| accepts(node, &password) && accepts(node, "old"))
 }
 
 fn keep_password(world: &mut World) -> Case {
     on_all(world, "ACL SETUSER shop >old >kept");
-    fs::write(world.folder.join("password"), "kept").unwrap();
+    fs::write(world.dir.join("password"), "kept").unwrap();
     let line = "change keep-password shop --password-file password @";
     Case::on_all(line.into(), |node| accepts(node, "kept") && !accepts(node, "old"))
 }
@@ -206,7 +206,7 @@ fn keep_password(world: &mut World) -> Case {
 fn load_library(world: &mut World) -> Case {
     let name = format!("library{}", world.round);
     let code = format!("#!lua name={name}\nredis.register_function('{name}', function() end)");
-    fs::write(world.folder.join("library"), code).unwrap();
+    fs::write(world.dir.join("library"), code).unwrap();
     Case::on_all("change load-library library @".into(), move |node| {
         node.ask_line("FUNCTION LIST").contains(&name)
     })
@@ -236,7 +236,7 @@ fn backup(world: &mut World) -> Case {
     let (value, directory) = (format!("value-{}-", world.round), format!("backup-{}", world.round));
     fill(world, &value);
     Case::new(format!("backup @ {directory} --from-masters"), 1, move |world| {
-        let read = |name: &str| fs::read(world.folder.join(&directory).join(name)).unwrap_or_default();
+        let read = |name: &str| fs::read(world.dir.join(&directory).join(name)).unwrap_or_default();
         let count = |shard: usize| {
             read(&format!("shard-{}.rdb", shard + 1))
                 .windows(value.len())
@@ -251,7 +251,7 @@ fn backup(world: &mut World) -> Case {
 fn prune(world: &mut World) -> Case {
     (0..2).for_each(|_| world.tool(&format!("backup {} series --dated", world.nodes[0].address())));
     Case::new("backup prune series --keep 1", 0, |world| {
-        world.folder.join("series").read_dir().unwrap().count() == 1
+        world.dir.join("series").read_dir().unwrap().count() == 1
     })
 }
 
@@ -299,7 +299,7 @@ fn failover(world: &mut World) -> Case {
 
 fn restart(world: &mut World) -> Case {
     let (master, replica) = first_shard(world);
-    let script = world.folder.join("restart");
+    let script = world.dir.join("restart");
     fs::write(&script, "touch restart-$BALAS_PORT").unwrap();
     fs::set_permissions(script, fs::Permissions::from_mode(0o700)).unwrap();
     let (id, run_id) = (world.nodes[master].id(), world.nodes[master].info("run_id"));
@@ -428,7 +428,7 @@ fn sentinel_failover(world: &mut World, verb: &str) -> Case {
 
 /// Returns the ports of the nodes in the folder of `up`.
 fn local_ports(world: &World, kind: &str) -> Vec<u16> {
-    let entries = world.folder.join(format!("balas-{kind}")).read_dir().into_iter().flatten().flatten();
+    let entries = world.dir.join(format!("balas-{kind}")).read_dir().into_iter().flatten().flatten();
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
 }
 

@@ -3,7 +3,7 @@
 use super::super::dry_runs::state;
 use super::super::manager::command;
 use balas_tests::cluster::Cluster;
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::output::{assert_output, text};
 use balas_tests::sentinel::Group;
 use balas_tests::server::{Kind, Server};
@@ -16,7 +16,7 @@ const USER_LINE: &str = "user tool on nopass ~* &* +@all";
 
 pub(super) struct World {
     /// The working directory of the commands.
-    pub folder: TempFolder,
+    pub dir: TempDir,
     pub nodes: Vec<Server>,
     /// The positions of the nodes behind the load balancer.
     pub entrances: std::ops::Range<usize>,
@@ -26,7 +26,7 @@ pub(super) struct World {
 
 impl World {
     pub(super) fn empty() -> World {
-        World { folder: TempFolder::new(), nodes: Vec::new(), entrances: 0..0, round: 0 }
+        World { dir: TempDir::new(), nodes: Vec::new(), entrances: 0..0, round: 0 }
     }
 
     /// Three masters, and a replica of the first.
@@ -75,7 +75,7 @@ impl World {
 
     /// Runs a command of a preparation.
     pub(super) fn try_tool(&self, line: &str) -> (Option<i32>, String) {
-        text(command(Kind::Balas, line).current_dir(&self.folder).output().unwrap())
+        text(command(Kind::Balas, line).current_dir(&self.dir).output().unwrap())
     }
 
     #[track_caller]
@@ -91,7 +91,7 @@ impl World {
     /// Restarts each node for which a command has created the file `restart-PORT`.
     pub(super) fn restart_if_asked(&mut self) {
         for node in &mut self.nodes {
-            if fs::remove_file(self.folder.join(format!("restart-{}", node.port))).is_ok() {
+            if fs::remove_file(self.dir.join(format!("restart-{}", node.port))).is_ok() {
                 node.restart();
             }
         }
@@ -100,11 +100,11 @@ impl World {
     /// Returns the users, settings, roles, slots and configuration files of all nodes, and the files of the commands.
     pub(super) fn state(&self) -> Vec<Vec<String>> {
         let of_node = |node: &Server| {
-            let conf = fs::read_to_string(node.folder.join("redis.conf")).unwrap();
+            let conf = fs::read_to_string(node.dir.join("redis.conf")).unwrap();
             [state(node.port), vec![conf, node.ask_line("FT._LIST")]].concat()
         };
         let mut files = Vec::new();
-        for entry in self.folder.read_dir().unwrap().flatten().filter(|entry| entry.path().is_dir()) {
+        for entry in self.dir.read_dir().unwrap().flatten().filter(|entry| entry.path().is_dir()) {
             files.extend(
                 entry.path().read_dir().unwrap().flatten().map(|inner| inner.path().display().to_string()),
             );

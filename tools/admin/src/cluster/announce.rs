@@ -7,7 +7,7 @@ use crate::args::announce::{Announce, PortMapping};
 use client::Auth;
 use common::approval::{LossPermit, Plan};
 use common::print_line;
-use local::folder::{Deployment, DeploymentFolder, Role};
+use local::dir::{Deployment, DeploymentDir, Role};
 use operations::cluster::Member;
 use operations::steady::PATIENCE_MS;
 use std::collections::BTreeMap;
@@ -16,18 +16,18 @@ use survey::clock::wait_for;
 use survey::{Error, Interrupt};
 
 pub(super) fn run(args: &Announce, interrupt: &Interrupt) -> Result<(), Error> {
-    let folder = DeploymentFolder::open(&args.dir, Deployment::Cluster)?;
+    let dir = DeploymentDir::open(&args.dir, Deployment::Cluster)?;
     let host = args.client_host.as_str();
-    if folder.nodes[0].role != Role::ClusterNode {
+    if dir.nodes[0].role != Role::ClusterNode {
         return Err(Error::Usage(
             "a standalone server sends no redirects, so it needs no port mapping".into(),
         ));
     }
-    let ports = mapped_ports(&folder, &args.ports)?;
-    let auth = folder.auth()?;
+    let ports = mapped_ports(&dir, &args.ports)?;
+    let auth = dir.auth()?;
     // Verify the result using the addresses that an application would see.
     let auth = Auth { password: args.password.or(auth.password), wants_internal_addresses: false, ..auth };
-    let members = folder.nodes.iter().map(|node| Member::connect_checked(&node.address(), &auth));
+    let members = dir.nodes.iter().map(|node| Member::connect_checked(&node.address(), &auth));
     let mut members = members.collect::<Result<Vec<_>, _>>()?;
     let steps = ports.iter().map(|(port, mapped)| format!("Announce port {port} as {host}:{mapped}."));
     let Some(_) = Plan::of_steps(steps).approve_briefly(&LossPermit::default(), args.consent)? else {
@@ -35,7 +35,7 @@ pub(super) fn run(args: &Announce, interrupt: &Interrupt) -> Result<(), Error> {
     };
 
     let port_directive =
-        if folder.has_tls() { "cluster-announce-client-tls-port" } else { "cluster-announce-client-port" };
+        if dir.has_tls() { "cluster-announce-client-tls-port" } else { "cluster-announce-client-port" };
     // Some clients take the IP address from CLUSTER NODES, and ignore the hostname.
     let ip = if host.parse::<Ipv4Addr>().is_ok() { host } else { "" };
     let mut ports_by_id = BTreeMap::new();
@@ -81,9 +81,9 @@ fn set(member: &mut Member, pairs: &[&str]) -> Result<(), Error> {
 }
 
 /// Returns the mapped port for the port of each node.
-fn mapped_ports(folder: &DeploymentFolder, mappings: &[PortMapping]) -> Result<BTreeMap<u16, u16>, Error> {
+fn mapped_ports(dir: &DeploymentDir, mappings: &[PortMapping]) -> Result<BTreeMap<u16, u16>, Error> {
     let invalid = |problem: String| {
-        let all: Vec<String> = folder.nodes.iter().map(|node| node.port.to_string()).collect();
+        let all: Vec<String> = dir.nodes.iter().map(|node| node.port.to_string()).collect();
         Err(Error::Usage(format!(
             "{problem}. Pass PORT=MAPPED once for each of these ports: {}",
             all.join(", ")
@@ -91,7 +91,7 @@ fn mapped_ports(folder: &DeploymentFolder, mappings: &[PortMapping]) -> Result<B
     };
     let mut ports = BTreeMap::new();
     for &PortMapping { port, mapped } in mappings {
-        if !folder.nodes.iter().any(|node| node.port == port) {
+        if !dir.nodes.iter().any(|node| node.port == port) {
             return invalid(format!("no node has port {port}"));
         }
         if ports.contains_key(&port) {
@@ -102,7 +102,7 @@ fn mapped_ports(folder: &DeploymentFolder, mappings: &[PortMapping]) -> Result<B
         }
         ports.insert(port, mapped);
     }
-    match folder.nodes.iter().find(|node| !ports.contains_key(&node.port)) {
+    match dir.nodes.iter().find(|node| !ports.contains_key(&node.port)) {
         Some(node) => invalid(format!("port {} is not mapped", node.port)),
         None => Ok(ports),
     }

@@ -67,8 +67,8 @@ pub(super) fn missing_nodes(addresses: &[Address], auth: &Auth) -> Result<Vec<St
             missing.push(format!("{address} does not know the cluster: its nodes.conf is gone"));
         }
     }
-    let has_folder = |node: &Node| addresses.iter().any(|address| address.port == node.address.port);
-    for node in largest.view().members().filter(|node| largest.sample(node).is_err() && !has_folder(node)) {
+    let has_dir = |node: &Node| addresses.iter().any(|address| address.port == node.address.port);
+    for node in largest.view().members().filter(|node| largest.sample(node).is_err() && !has_dir(node)) {
         missing.push(format!(
             "{} belongs to the cluster but has no directory here and is unreachable",
             node.address

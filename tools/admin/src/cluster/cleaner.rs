@@ -3,7 +3,7 @@
 //! It does so when its standard input is closed, which also happens if `run` is killed, or when the folder is gone. The
 //! nodes include those that the user's command has started again.
 
-use local::folder::{Deployment, DeploymentFolder, NodeFolder};
+use local::dir::{Deployment, DeploymentDir, NodeDir};
 use local::process;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -52,7 +52,7 @@ struct NodeProcess {
 }
 
 impl NodeProcess {
-    fn of(node: &NodeFolder) -> Option<NodeProcess> {
+    fn of(node: &NodeDir) -> Option<NodeProcess> {
         let pid = process::pid_of(node)?;
         Some(NodeProcess { pid, identity: ProcessIdentity::of(pid, &node.path)? })
     }
@@ -79,14 +79,14 @@ pub(super) fn run(path: &Path) -> Result<(), Error> {
     while is_needed && path.exists() {
         is_needed = input_end.recv_timeout(POLL) == Err(RecvTimeoutError::Timeout);
         // Reading can fail while the directory is being removed.
-        let find = |deployment| DeploymentFolder::find(path, deployment);
-        if let Ok(Some(folder)) = find(Deployment::Cluster).or_else(|_| find(Deployment::Sentinel)) {
-            nodes.extend(folder.nodes.iter().filter_map(|node| Some((node.port, NodeProcess::of(node)?))));
+        let find = |deployment| DeploymentDir::find(path, deployment);
+        if let Ok(Some(dir)) = find(Deployment::Cluster).or_else(|_| find(Deployment::Sentinel)) {
+            nodes.extend(dir.nodes.iter().filter_map(|node| Some((node.port, NodeProcess::of(node)?))));
         }
     }
     wait_for("the nodes to exit", KILL_TIMEOUT_MS, &Interrupt::default(), || {
         let killed = nodes.values().filter(|node| node.kill()).count();
         Ok((killed == 0).then_some(()))
     })?;
-    local::folder::remove(path)
+    local::dir::remove(path)
 }

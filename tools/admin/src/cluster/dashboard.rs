@@ -4,14 +4,14 @@
 //! therefore still runs without a dashboard.
 
 use client::{Address, Auth, Client, ClientError, Info};
-use local::folder::NodeFolder;
+use local::dir::NodeDir;
 use survey::is_loopback;
 
 /// The offset from the client port to the HTTP port, chosen to avoid the bus ports and other local clusters.
 const PORT_OFFSET: u16 = 20_000;
 
 /// Opens a node's HTTP port if necessary. Returns the dashboard URL, or `None` if HTTP is unsupported or disabled.
-pub(super) fn open(node: &NodeFolder, auth: &Auth) -> Result<Option<String>, ClientError> {
+pub(super) fn open(node: &NodeDir, auth: &Auth) -> Result<Option<String>, ClientError> {
     let mut client = Client::connect(&node.address(), auth)?;
     let config =
         Info::from_pairs(&client.call(&["CONFIG", "GET", "http-port", "http-tls", "tls-port", "bind"])?);
@@ -39,7 +39,7 @@ fn listen(client: &mut Client, ports: &[u16]) -> Result<Option<u16>, ClientError
 }
 
 /// Opens the HTTP port of every node. Returns a message with the first dashboard URL, or the reason why there is none.
-pub(super) fn open_all(nodes: &[NodeFolder], auth: &Auth) -> Option<String> {
+pub(super) fn open_all(nodes: &[NodeDir], auth: &Auth) -> Option<String> {
     let outcomes: Vec<_> = nodes.iter().filter_map(|node| open(node, auth).transpose()).collect();
     Some(match outcomes.iter().find(|outcome| outcome.is_ok()).or(outcomes.first())? {
         Ok(address) => format!("Dashboard: {address}"),

@@ -12,7 +12,7 @@ use client::topology::{Node, View};
 use client::{Address, Auth, Client, Router, Value};
 use common::approval::{Approval, ConfirmOptions, AffectedData, Keys, Loss, LossPermit, Plan};
 use common::{output, print_line};
-use local::folder::{Deployment, DeploymentFolder, NodeFolder, Role};
+use local::dir::{Deployment, DeploymentDir, NodeDir, Role};
 use local::process::{self, Launcher};
 use operations::{cluster::view_of, replicas};
 use serde_json::json;
@@ -31,11 +31,11 @@ const STEP_TIMEOUT_MS: u64 = 30_000;
 const OTHER_REPLICAS_MS: u64 = 3000;
 
 struct FailoverRun<'a> {
-    folder: &'a DeploymentFolder,
+    dir: &'a DeploymentDir,
     auth: &'a Auth,
     interrupt: &'a Interrupt,
     /// The master to kill.
-    victim: &'a NodeFolder,
+    victim: &'a NodeDir,
     /// The line of the victim in CLUSTER NODES before the test.
     node: Node,
     /// The replicas of the victim.
@@ -66,15 +66,15 @@ struct WriteCounts {
 
 pub(super) fn run(args: &FailoverTest, interrupt: &Interrupt) -> Result<(), Error> {
     output::reserve_for_json(args.json);
-    let folder = DeploymentFolder::open(&args.dir, Deployment::Cluster)?;
+    let dir = DeploymentDir::open(&args.dir, Deployment::Cluster)?;
     let launcher = Launcher::new(Role::ClusterNode, args.program.server.as_deref())?;
-    let mut auth = folder.auth()?;
+    let mut auth = dir.auth()?;
     auth.password = args.password.or(auth.password);
-    let survey = check::survey(&folder.nodes[0].address(), &auth)?;
+    let survey = check::survey(&dir.nodes[0].address(), &auth)?;
     check::report(&rules::cluster::problems(&survey))?;
     check::print_warnings(&survey);
 
-    let test = FailoverRun::plan(&folder, args.master_of.as_deref(), &survey, &auth, interrupt)?;
+    let test = FailoverRun::plan(&dir, args.master_of.as_deref(), &survey, &auth, interrupt)?;
     let Some(approval) = test.approve(args.consent)? else { return Ok(()) };
     test.write(survey.view())?;
     print_line!("Wrote {KEYS} keys; the replicas have them.");
@@ -128,7 +128,7 @@ pub(super) fn run(args: &FailoverTest, interrupt: &Interrupt) -> Result<(), Erro
 impl<'a> FailoverRun<'a> {
     /// Selects the first master that has slots and a replica, or the master of `key`.
     fn plan(
-        folder: &'a DeploymentFolder,
+        dir: &'a DeploymentDir,
         key: Option<&str>,
         survey: &Survey,
         auth: &'a Auth,
@@ -140,7 +140,7 @@ impl<'a> FailoverRun<'a> {
         if survey.view().members().filter(|node| node.slot_count() > 0).count() < MASTERS_MIN {
             return Err(Error::Usage(format!("automatic failover requires at least {MASTERS_MIN} masters")));
         }
-        let found = folder.nodes.iter().find_map(|victim| {
+        let found = dir.nodes.iter().find_map(|victim| {
             let node = survey.view().nodes.iter().find(|node| node.address.port == victim.port)?;
             let has_key = key.is_none_or(|key| node.owns(protocol::slot_of(key.as_bytes()).get()));
             (has_key && node.slot_count() > 0 && !replicas(node).is_empty()).then_some((victim, node.clone()))
@@ -155,7 +155,7 @@ impl<'a> FailoverRun<'a> {
         let in_sync = survey.info(&node).map(InSync::of).unwrap_or_default();
         let promises_no_loss = in_sync.status == InSyncStatus::Replicated && in_sync.warning.is_none();
         Ok(FailoverRun {
-            folder,
+            dir,
             auth,
             interrupt,
             victim,
@@ -227,7 +227,7 @@ impl<'a> FailoverRun<'a> {
             outage.promoted_ms
         );
         let survivors: Vec<Address> =
-            self.folder.addresses().into_iter().filter(|address| address.port != self.victim.port).collect();
+            self.dir.addresses().into_iter().filter(|address| address.port != self.victim.port).collect();
         wait_for("state ok on all other nodes", STEP_TIMEOUT_MS, self.interrupt, || {
             for address in &survivors {
                 if Client::open(address, self.auth)?.cluster_info()?.text("cluster_state") != "ok" {
@@ -312,7 +312,7 @@ impl<'a> FailoverRun<'a> {
             let is_replica = view_of(&mut client)?.myself().is_some_and(|node| !node.is_master());
             Ok(is_replica.then_some(()))
         })?;
-        check::wait_healthy(&self.folder.addresses(), self.auth, STEP_TIMEOUT_MS, self.interrupt)?;
+        check::wait_healthy(&self.dir.addresses(), self.auth, STEP_TIMEOUT_MS, self.interrupt)?;
         self.verify_keys()
     }
 

@@ -10,12 +10,12 @@ use local::process;
 use survey::{Error, Survey, rules};
 
 pub(super) fn run(args: &Inspect, inspect_cluster: fn(&Inspect) -> Result<(), Error>) -> Result<(), Error> {
-    let Some(folder) = &args.folder else { return inspect_cluster(args) };
+    let Some(dir) = &args.dir else { return inspect_cluster(args) };
     let result =
-        if Shape::of(folder) == Shape::Server { inspect_server(args) } else { inspect_cluster(args) };
+        if Shape::of(dir) == Shape::Server { inspect_server(args) } else { inspect_cluster(args) };
     match result {
-        Err(error) if folder.nodes.iter().any(|node| process::pid_of(node).is_none()) => {
-            let dir = folder.path.to_string_lossy();
+        Err(error) if dir.nodes.iter().any(|node| process::pid_of(node).is_none()) => {
+            let dir = dir.path.to_string_lossy();
             Err(Error::Unhealthy(format!(
                 "{error}\nTo start stopped nodes, run: {} cluster up --dir {}",
                 program(),

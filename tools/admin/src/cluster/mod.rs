@@ -27,7 +27,7 @@ mod temporary;
 mod up;
 
 use crate::args::ClusterCommand;
-use local::folder::Deployment;
+use local::dir::Deployment;
 use local::process;
 use std::process::ExitCode;
 use survey::{Error, Interrupt};

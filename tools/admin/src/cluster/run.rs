@@ -4,7 +4,7 @@ use super::temporary::TempDeployment;
 use crate::args::Run;
 use common::print_error;
 use local::blueprint::DeploymentTemplate;
-use local::folder::{DeploymentFolder, Role};
+use local::dir::{DeploymentDir, Role};
 use local::options::StartCommand;
 use local::up::LocalDeployment;
 use nix::sys::signal::{Signal, kill};
@@ -29,7 +29,7 @@ pub(super) fn run(args: &Run, interrupt: &Interrupt) -> Result<ExitCode, Error> 
     let mut cluster = TempDeployment::start(&blueprint, interrupt)?;
     interrupt.check()?;
     let mut child =
-        match Command::new(program).args(program_args).envs(variables(&cluster.local.folder)).spawn() {
+        match Command::new(program).args(program_args).envs(variables(&cluster.local.dir)).spawn() {
             Ok(child) => child,
             Err(error) => {
                 let code = if error.kind() == io::ErrorKind::NotFound { 127 } else { 126 };
@@ -43,31 +43,31 @@ pub(super) fn run(args: &Run, interrupt: &Interrupt) -> Result<ExitCode, Error> 
     Ok(code.map_or(ExitCode::FAILURE, |code| ExitCode::from(code as u8)))
 }
 
-fn variables(folder: &DeploymentFolder) -> Vec<(String, OsString)> {
+fn variables(dir: &DeploymentDir) -> Vec<(String, OsString)> {
     let list =
-        |role| folder.with_role(role).map(|node| node.address().to_string()).collect::<Vec<_>>().join(",");
-    let first = folder.nodes[0].address();
+        |role| dir.with_role(role).map(|node| node.address().to_string()).collect::<Vec<_>>().join(",");
+    let first = dir.nodes[0].address();
     let sentinels = list(Role::Sentinel);
     let variables = [
-        ("BALAS_NODES", list(folder.nodes[0].role)),
+        ("BALAS_NODES", list(dir.nodes[0].role)),
         ("BALAS_HOST", first.host.clone()),
         ("BALAS_PORT", first.port.to_string()),
-        ("BALAS_URL", folder.url(&folder.nodes[0])),
-        ("BALAS_DIR", folder.path.display().to_string()),
+        ("BALAS_URL", dir.url(&dir.nodes[0])),
+        ("BALAS_DIR", dir.path.display().to_string()),
         // Connection defaults for Balas tools that the command runs.
         ("BALASCLI_HOST", first.host.clone()),
         ("BALASCLI_PORT", first.port.to_string()),
-        ("BALASCLI_TLS", if folder.has_tls() { "yes" } else { "no" }.to_owned()),
+        ("BALASCLI_TLS", if dir.has_tls() { "yes" } else { "no" }.to_owned()),
     ];
     let mut variables = Vec::from(variables.map(|(name, value)| (name.to_owned(), value)));
     if !sentinels.is_empty() {
         variables.push(("BALAS_SENTINELS".to_owned(), sentinels));
     }
-    if let Some(password) = folder.password() {
+    if let Some(password) = dir.password() {
         variables.extend(["REDISCLI_AUTH", "VALKEYCLI_AUTH"].map(|name| (name.to_owned(), password.clone())));
     }
-    if folder.has_tls() {
-        let files = folder.nodes[0].files_for_clients().into_iter();
+    if dir.has_tls() {
+        let files = dir.nodes[0].files_for_clients().into_iter();
         variables.extend(files.map(|(option, path)| (format!("BALASCLI_{}", option.to_uppercase()), path)));
     }
     // A password need not be UTF-8.

@@ -6,7 +6,7 @@ use super::cleaner::{Cleaner, PREFIX};
 use super::up;
 use crate::sentinel;
 use local::blueprint::DeploymentTemplate;
-use local::folder::{self, DeploymentFolder, NewNode};
+use local::dir::{self, DeploymentDir, NewNode};
 use local::options::{Options, Topology};
 use local::ports::ReservedPorts;
 use local::up::LocalDeployment;
@@ -47,8 +47,8 @@ impl<'a> TempDeployment<'a> {
             tempfile::Builder::new().prefix(PREFIX).permissions(Permissions::from_mode(0o700)).tempdir();
         let path = path.map_err(|error| Error::file("create a directory in", std::env::temp_dir(), error))?;
         let cleaner = Cleaner::start(path.path())?;
-        let folder = DeploymentFolder::create(&path.keep(), &nodes, &blueprint.record, tls)?;
-        let local = LocalDeployment::new(folder, ports, blueprint.options, interrupt)?;
+        let dir = DeploymentDir::create(&path.keep(), &nodes, &blueprint.record, tls)?;
+        let local = LocalDeployment::new(dir, ports, blueprint.options, interrupt)?;
         let mut temporary = TempDeployment { local, shape, interrupt, blueprint, nodes, _cleaner: cleaner };
         temporary.start_new_nodes()?;
         Ok(temporary)
@@ -57,10 +57,10 @@ impl<'a> TempDeployment<'a> {
     /// Replaces all nodes by new ones, with the same ports and certificates.
     pub(super) fn renew(&mut self) -> Result<(), Error> {
         self.local.kill(|_| true);
-        self.local.folder.nodes.iter().try_for_each(|node| folder::remove(&node.path))?;
+        self.local.dir.nodes.iter().try_for_each(|node| dir::remove(&node.path))?;
         let DeploymentTemplate { record, options, .. } = self.blueprint;
-        self.local.folder =
-            DeploymentFolder::create(&self.local.folder.path, &self.nodes, record, options.tls)?;
+        self.local.dir =
+            DeploymentDir::create(&self.local.dir.path, &self.nodes, record, options.tls)?;
         self.start_new_nodes()
     }
 

@@ -14,7 +14,7 @@ use crate::args::Up;
 use client::{Address, Auth, Client};
 use common::approval::Approval;
 use common::{output, print_line};
-use local::folder::Role;
+use local::dir::Role;
 use local::options::Topology;
 use local::up::LocalDeployment;
 use operations::plan::{Plan, PlannedMaster, split_slots};
@@ -30,19 +30,19 @@ pub(super) fn run(args: &Up, interrupt: &Interrupt) -> Result<(), Error> {
     let Some(mut local) = LocalDeployment::open(&args.dir, &options, args.consent, interrupt)? else {
         return Ok(());
     };
-    if Topology::of(&local.folder) == Topology::Server {
+    if Topology::of(&local.dir) == Topology::Server {
         return run_server(args, local);
     }
     let survey = local.bring_up(start)?;
-    let LocalDeployment { folder, auth, .. } = &local;
-    let dashboard = dashboard::open_all(&folder.nodes, auth);
+    let LocalDeployment { dir, auth, .. } = &local;
+    let dashboard = dashboard::open_all(&dir.nodes, auth);
     if args.json {
         Report::of(&survey, None).print()?;
     } else {
-        print_line!("A cluster of {} nodes is ready in {}:\n", folder.nodes.len(), folder.path.display());
+        print_line!("A cluster of {} nodes is ready in {}:\n", dir.nodes.len(), dir.path.display());
         print_line!("{}", status::nodes_table(&survey));
         check::print_warnings(&survey);
-        print_line!("Connect: {}", folder.cli_command(&folder.nodes[0], auth));
+        print_line!("Connect: {}", dir.cli_command(&dir.nodes[0], auth));
     }
     dashboard.inspect(|line| print_line!("{line}"));
     local.keep_running(args.detach, |nodes| {
@@ -55,14 +55,14 @@ pub(super) fn run(args: &Up, interrupt: &Interrupt) -> Result<(), Error> {
 
 fn run_server(args: &Up, mut local: LocalDeployment<'_>) -> Result<(), Error> {
     local.bring_up(start_server)?;
-    let LocalDeployment { folder, auth, .. } = &local;
-    let Address { host, port } = folder.nodes[0].address();
-    let dashboard = dashboard::open_all(&folder.nodes, auth);
+    let LocalDeployment { dir, auth, .. } = &local;
+    let Address { host, port } = dir.nodes[0].address();
+    let dashboard = dashboard::open_all(&dir.nodes, auth);
     if args.json {
         output::print_json(json!({ "healthy": true, "nodes": [{ "host": host, "port": port }] }));
     } else {
-        print_line!("A server is ready in {}.", folder.path.display());
-        print_line!("Connect: {}", folder.cli_command(&folder.nodes[0], auth));
+        print_line!("A server is ready in {}.", dir.path.display());
+        print_line!("Connect: {}", dir.cli_command(&dir.nodes[0], auth));
     }
     dashboard.inspect(|line| print_line!("{line}"));
     local.keep_running(args.detach, |_| format!("port {port}"))
@@ -76,9 +76,9 @@ pub(super) fn start_server(local: &mut LocalDeployment<'_>) -> Result<(), Error>
 /// Starts the nodes, creates the cluster if they do not know each other, and waits until it is healthy.
 pub(super) fn start(local: &mut LocalDeployment<'_>) -> Result<Survey, Error> {
     local.start_stopped(Role::ClusterNode)?;
-    let LocalDeployment { folder, auth, options, interrupt, .. } = &*local;
-    let addresses = folder.addresses();
-    if !folder.is_new() && !are_separate(&addresses, auth)? {
+    let LocalDeployment { dir, auth, options, interrupt, .. } = &*local;
+    let addresses = dir.addresses();
+    if !dir.is_new() && !are_separate(&addresses, auth)? {
         return match check::missing_nodes(&addresses, auth)? {
             missing if missing.is_empty() => {
                 check::wait_healthy(&addresses, auth, HEALTHY_TIMEOUT_MS, interrupt)
@@ -87,7 +87,7 @@ pub(super) fn start(local: &mut LocalDeployment<'_>) -> Result<Survey, Error> {
         };
     }
     let nodes = addresses.len() as u16;
-    let masters = match folder.record() {
+    let masters = match dir.record() {
         Some(record) => record.masters.clamp(1, nodes),
         None => options.cluster_counts(Some(nodes))?.masters,
     };

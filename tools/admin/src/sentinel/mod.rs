@@ -10,7 +10,7 @@ pub(crate) mod up;
 mod writer;
 
 use crate::args::SentinelCommand;
-use local::folder::Deployment;
+use local::dir::Deployment;
 use survey::{Error, Interrupt};
 
 pub(crate) fn run(command: SentinelCommand) -> Result<(), Error> {

@@ -11,7 +11,7 @@ use super::{check, report, status};
 use crate::args::local::SentinelUp;
 use client::{Auth, Client};
 use common::{output, print_line};
-use local::folder::{DeploymentFolder, Role};
+use local::dir::{DeploymentDir, Role};
 use local::up::LocalDeployment;
 use survey::clock::{POLL_MS, wait_for, wait_until_solved};
 use survey::rules::sentinel::Findings;
@@ -36,7 +36,7 @@ pub(crate) fn run(args: &SentinelUp, interrupt: &Interrupt) -> Result<(), Error>
     if args.json {
         report::print(&group, &[], &[], &[])?;
     } else {
-        print_ready(&group, &local.folder, &local.auth);
+        print_ready(&group, &local.dir, &local.auth);
     }
     let name = group.first.views.first().map_or("", View::name);
     local.keep_running(args.detach, |nodes| {
@@ -49,20 +49,20 @@ pub(crate) fn run(args: &SentinelUp, interrupt: &Interrupt) -> Result<(), Error>
 /// Starts the servers and then the Sentinels, and waits until a failover would succeed.
 pub(crate) fn start(local: &mut LocalDeployment<'_>) -> Result<SentinelGroup, Error> {
     local.start_stopped(Role::Server)?;
-    if local.folder.is_new() {
+    if local.dir.is_new() {
         local.check_replica_login()?;
-        wait_for_replicas(&local.folder, &local.auth, local.interrupt)?;
+        wait_for_replicas(&local.dir, &local.auth, local.interrupt)?;
     }
     local.start_stopped(Role::Sentinel)?;
     set_hello_period(local, FIRST_HELLOS_MS)?;
-    let group = wait_healthy(&local.folder, &local.auth, local.interrupt)?;
+    let group = wait_healthy(&local.dir, &local.auth, local.interrupt)?;
     set_hello_period(local, USUAL_HELLOS_MS)?;
     local.load_data().map(|()| group)
 }
 
 /// Sets the hello interval in a new deployment. Existing Sentinels already know each other.
 fn set_hello_period(local: &LocalDeployment<'_>, ms: u64) -> Result<(), Error> {
-    for sentinel in local.folder.with_role(Role::Sentinel).filter(|_| local.folder.is_new()) {
+    for sentinel in local.dir.with_role(Role::Sentinel).filter(|_| local.dir.is_new()) {
         let mut client = Client::open(&sentinel.address(), &local.auth)?;
         client.request(&["SENTINEL", "DEBUG", "publish-period", &ms.to_string()])?;
     }
@@ -71,60 +71,60 @@ fn set_hello_period(local: &LocalDeployment<'_>, ms: u64) -> Result<(), Error> {
 
 /// Waits until a failover would succeed.
 fn wait_healthy(
-    folder: &DeploymentFolder,
+    dir: &DeploymentDir,
     auth: &Auth,
     interrupt: &Interrupt,
 ) -> Result<SentinelGroup, Error> {
     let seed =
-        folder.with_role(Role::Sentinel).next().expect("this kind of deployment has a Sentinel").address();
+        dir.with_role(Role::Sentinel).next().expect("this kind of deployment has a Sentinel").address();
     wait_until_solved("failover to become possible", HEALTHY_TIMEOUT_MS, POLL_MS, interrupt, || {
         let group = check::survey(&seed, &Logins::same(auth)).map_err(|error| error.to_string())?;
         let problem = Findings::of(&group).problems.into_iter().next();
-        problem.or_else(|| still_discovering(&group, folder)).map_or(Ok(group), Err)
+        problem.or_else(|| still_discovering(&group, dir)).map_or(Ok(group), Err)
     })
 }
 
 /// Describes a new Sentinel that has not found all nodes yet. A failover can be possible before that.
-fn still_discovering(group: &SentinelGroup, folder: &DeploymentFolder) -> Option<String> {
+fn still_discovering(group: &SentinelGroup, dir: &DeploymentDir) -> Option<String> {
     let (servers, sentinels) =
-        (folder.with_role(Role::Server).count(), folder.with_role(Role::Sentinel).count());
+        (dir.with_role(Role::Server).count(), dir.with_role(Role::Sentinel).count());
     let lacks_nodes = |view: &View| view.replicas.len() + 1 < servers || view.sentinel_count() < sentinels;
     let (address, _) =
-        group.answers().find(|(_, answer)| folder.is_new() && answer.views.iter().any(lacks_nodes))?;
+        group.answers().find(|(_, answer)| dir.is_new() && answer.views.iter().any(lacks_nodes))?;
     Some(format!("Sentinel {address} does not know all replicas and Sentinels"))
 }
 
 /// Waits until the master of new servers knows all replicas. It lists them before their first sync ends.
-fn wait_for_replicas(folder: &DeploymentFolder, auth: &Auth, interrupt: &Interrupt) -> Result<(), Error> {
-    let master = folder.nodes[0].address();
-    let replicas = folder.with_role(Role::Server).count() as u64 - 1;
+fn wait_for_replicas(dir: &DeploymentDir, auth: &Auth, interrupt: &Interrupt) -> Result<(), Error> {
+    let master = dir.nodes[0].address();
+    let replicas = dir.with_role(Role::Server).count() as u64 - 1;
     wait_for("the replicas to connect", HEALTHY_TIMEOUT_MS, interrupt, || {
         Ok((Client::open(&master, auth)?.info()?.number("connected_slaves") == Some(replicas)).then_some(()))
     })
 }
 
-fn print_ready(group: &SentinelGroup, folder: &DeploymentFolder, auth: &Auth) {
+fn print_ready(group: &SentinelGroup, dir: &DeploymentDir, auth: &Auth) {
     let Some(view) = group.first.views.first() else { return };
     print_line!(
         "A master, {} and {} Sentinels are ready in {}:\n",
         plural(view.replicas.len(), "replica"),
         view.sentinel_count(),
-        folder.path.display()
+        dir.path.display()
     );
     print_line!("{}", status::view_table(view, group));
     let sentinels: Vec<String> =
-        folder.with_role(Role::Sentinel).map(|node| node.address().to_string()).collect();
+        dir.with_role(Role::Sentinel).map(|node| node.address().to_string()).collect();
     print_line!(
         "Configure clients with the Sentinels {} and the master name '{}'.",
         sentinels.join(", "),
         view.name()
     );
-    if let Some(sentinel) = folder.with_role(Role::Sentinel).next() {
+    if let Some(sentinel) = dir.with_role(Role::Sentinel).next() {
         let command = format!("SENTINEL GET-MASTER-ADDR-BY-NAME {}", view.name());
-        print_line!("Ask for the master: {} {command}", folder.cli_command(sentinel, auth));
+        print_line!("Ask for the master: {} {command}", dir.cli_command(sentinel, auth));
     }
     let master = view.master_address();
-    if let Some(master) = folder.nodes.iter().find(|node| node.port == master.port) {
-        print_line!("Connect to it: {}", folder.cli_command(master, auth));
+    if let Some(master) = dir.nodes.iter().find(|node| node.port == master.port) {
+        print_line!("Connect to it: {}", dir.cli_command(master, auth));
     }
 }

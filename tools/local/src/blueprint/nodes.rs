@@ -2,7 +2,7 @@
 
 use super::DeploymentTemplate;
 use crate::conf::{self, MASTER_NAME};
-use crate::folder::{LOG_FILE, NewNode, Role};
+use crate::dir::{LOG_FILE, NewNode, Role};
 use crate::options::{Topology, StartCommand};
 use crate::ports::ReservedPorts;
 use crate::process;

@@ -20,10 +20,10 @@ const SILENCE_MAX: Duration = Duration::from_secs(120);
 
 pub(super) fn run(session: &Session) -> Outcome {
     let console = session.console;
-    let folder = Path::new(OsStr::from_bytes(&session.args[1]));
+    let dir = Path::new(OsStr::from_bytes(&session.args[1]));
     let cluster = &mut session.load(&session.address(0)?)?;
     let problems = check::count_problems(session, cluster, true)?;
-    save(session, cluster, folder, problems).map_err(|failure| {
+    save(session, cluster, dir, problems).map_err(|failure| {
         console.report(&failure);
         console.fail("[ERR] Failed to back cluster!")
     })?;
@@ -37,16 +37,16 @@ pub(super) fn run(session: &Session) -> Outcome {
     Ok(())
 }
 
-fn save(session: &Session, cluster: &mut Cluster, folder: &Path, problems: usize) -> Outcome {
+fn save(session: &Session, cluster: &mut Cluster, dir: &Path, problems: usize) -> Outcome {
     for member in cluster.members.iter_mut().filter(|member| member.node.is_master()) {
         let Node { address, id, .. } = &member.node;
         session.console.step(format_args!("Node {} -> Saving RDB...", DisplayAddress(address)));
         // Sanitize the file name, because the host and ID come from a node.
         let path =
-            folder.join(format!("redis-node-{}-{}-{id}.rdb", address.host, address.port).replace('/', "_"));
+            dir.join(format!("redis-node-{}-{}-{id}.rdb", address.host, address.port).replace('/', "_"));
         write_file(&path, |file| download(member, file, &path))?;
     }
-    let path = folder.join("nodes.json");
+    let path = dir.join("nodes.json");
     session
         .console
         .write_styled(Style::Step, format_args!("Saving cluster configuration to: {}\n", path.display()));
@@ -60,11 +60,11 @@ fn save(session: &Session, cluster: &mut Cluster, folder: &Path, problems: usize
 fn write_file(path: &Path, write: impl FnOnce(&mut dyn Write) -> Outcome) -> Outcome {
     use std::os::unix::fs::PermissionsExt;
     let failed = |error| Error::file("write", path, error);
-    let folder = path.parent().unwrap_or(path);
-    std::fs::metadata(folder).map_err(failed)?;
+    let dir = path.parent().unwrap_or(path);
+    std::fs::metadata(dir).map_err(failed)?;
     let mut file = tempfile::Builder::new()
         .permissions(PermissionsExt::from_mode(0o644))
-        .tempfile_in(folder)
+        .tempfile_in(dir)
         .map_err(failed)?;
     write(&mut file)?;
     file.as_file().sync_all().map_err(failed)?;

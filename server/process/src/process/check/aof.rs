@@ -15,7 +15,7 @@ use std::path::Path;
 /// The check does not know the settings of the server, so it allows more databases than are in common use.
 const DATABASES: &str = "4096";
 /// The placeholder `appenddirname` for checking a single-file AOF. It exists only in the read-only view.
-const UNUSED_FOLDER: &str = "checked-aof";
+const UNUSED_DIR: &str = "checked-aof";
 
 /// Checks an AOF and returns the exit code. When invoked as `balas check-aof` (`is_balas`), also loads a valid AOF
 /// unless it is being repaired.
@@ -57,20 +57,20 @@ fn give_up(shortage: Room) -> ! {
 fn load(path: &Path) -> Result<(), Failure> {
     let text = |part: Option<&std::ffi::OsStr>| part.map(|part| text_of(part.as_encoded_bytes()));
     let name = text(path.file_name()).unwrap_or_default();
-    let folder = persistence::storage::parent_folder(path).canonicalize()?;
+    let dir = persistence::storage::parent_dir(path).canonicalize()?;
     let is_manifest = is_manifest_file(path)?;
-    let (dir, aof_folder, aof_name) = match is_manifest {
+    let (dir, aof_dir, aof_name) = match is_manifest {
         true => (
-            folder.parent().unwrap_or(&folder),
-            text(folder.file_name()).unwrap_or(".".into()),
+            dir.parent().unwrap_or(&dir),
+            text(dir.file_name()).unwrap_or(".".into()),
             name.strip_suffix(".manifest").unwrap_or(&name),
         ),
-        false => (&*folder, UNUSED_FOLDER.into(), &*name),
+        false => (&*dir, UNUSED_DIR.into(), &*name),
     };
     let directives = [
         ("--dir", &*text_of(dir.as_os_str().as_encoded_bytes())),
         ("--appendonly", "yes"),
-        ("--appenddirname", &aof_folder),
+        ("--appenddirname", &aof_dir),
         ("--appendfilename", aof_name),
         ("--databases", DATABASES),
         ("--maxclients", "1"),
@@ -84,7 +84,7 @@ fn load(path: &Path) -> Result<(), Failure> {
     let server = prepare(*start)?.into_server()?;
     let view = if is_manifest && aof_name == name {
         let view = OverlayStorage::of(Disk::new("."));
-        view.rename(&format!("{aof_folder}/{name}"), &format!("{aof_folder}/{name}.manifest"))?;
+        view.rename(&format!("{aof_dir}/{name}"), &format!("{aof_dir}/{name}.manifest"))?;
         view
     } else {
         view_of_aof(&server.settings())?

@@ -5,7 +5,7 @@ use crate::process::{failed, group_named};
 use config::{Settings, path_of};
 use os::{Listeners, check_writable};
 use persistence::aof::plan;
-use persistence::storage::{Disk, OverlayStorage, parent_folder};
+use persistence::storage::{Disk, OverlayStorage, parent_dir};
 use std::io;
 use std::path::Path;
 
@@ -27,23 +27,23 @@ fn check_data_files(settings: &Settings) -> io::Result<()> {
         |path: &Path| check_writable(path).map_err(failed(&format!("Can't write {}", path.display())));
     // Files are replaced by temporary ones in the same directory.
     let replaceable = |path: &Path| {
-        let folder = parent_folder(path);
-        check_writable(&folder.join("temp"))
-            .map_err(failed(&format!("Can't create files in {}", folder.display())))
+        let dir = parent_dir(path);
+        check_writable(&dir.join("temp"))
+            .map_err(failed(&format!("Can't create files in {}", dir.display())))
     };
     if settings.cluster_enabled {
         let conf = settings.dir.join(&settings.cluster_config_file);
         writable(&conf).and_then(|()| replaceable(&conf))?;
     }
     if settings.appendonly {
-        let folder = settings.dir.join(&settings.appenddirname);
-        if !folder.exists() {
-            return writable(&folder);
+        let dir = settings.dir.join(&settings.appenddirname);
+        if !dir.exists() {
+            return writable(&dir);
         }
-        replaceable(&folder.join(&settings.appendfilename))?;
+        replaceable(&dir.join(&settings.appendfilename))?;
         // Ignore errors here. Loading the data reports a corrupt AOF.
         let found = plan(&OverlayStorage::of(Disk::new(".")), &disk::aof_names(settings)).ok();
-        let last = found.and_then(|found| found.manifest.incrs.last().map(|last| folder.join(&last.name)));
+        let last = found.and_then(|found| found.manifest.incrs.last().map(|last| dir.join(&last.name)));
         last.map_or(Ok(()), |last| writable(&last))?;
     } else if !settings.save.is_empty()
         && let Err(error) = replaceable(&settings.dir.join(path_of(&settings.dbfilename)))

@@ -122,8 +122,8 @@ fn set_randomly(values: &mut Values, random: &mut fastrand::Rng) {
 
 #[test]
 fn any_accepted_values_are_the_same_after_a_rewrite() {
-    let folder = balas_tests::folder::TempFolder::new();
-    let write = |name: &str, text: &str| std::fs::write(folder.join(name), bytes_of(text)).unwrap();
+    let dir = balas_tests::dir::TempDir::new();
+    let write = |name: &str, text: &str| std::fs::write(dir.join(name), bytes_of(text)).unwrap();
     for seed in 0..100 {
         let mut random = fastrand::Rng::with_seed(seed);
         let [first, included, last] = [(); 3].map(|()| {
@@ -132,13 +132,13 @@ fn any_accepted_values_are_the_same_after_a_rewrite() {
             config::rewritten("", &values, &[])
         });
         write("included.conf", &included);
-        let mut text = format!("{first}include {}\n{last}", folder.file("included.conf"));
+        let mut text = format!("{first}include {}\n{last}", dir.file("included.conf"));
         let mut expected: Option<Values> = None;
         for _ in 0..3 {
             write("redis.conf", &text);
             let mut loaded = ParsedConfig::default();
             loaded
-                .read_file(&folder.join("redis.conf"))
+                .read_file(&dir.join("redis.conf"))
                 .unwrap_or_else(|error| panic!("seed {seed}: {error}"));
             for (row, param) in PARAMS.iter().enumerate() {
                 let read = loaded.values.get(row);

@@ -7,7 +7,7 @@ use crate::cluster::temporary::TempDeployment;
 use client::{Address, Client, Info};
 use common::approval::Approval;
 use local::conf::MASTER_NAME;
-use local::folder::{NodeFolder, Role};
+use local::dir::{NodeDir, Role};
 use local::options::Topology;
 use local::process;
 use nix::sys::signal::Signal;
@@ -21,14 +21,14 @@ use survey::Error;
 use survey::clock::{POLL_MS, wait_for, wait_until_solved};
 use survey::sentinel::{address_of, has_flag};
 
-pub(super) fn kill(node: &NodeFolder, deployment: &mut TempDeployment<'_>) -> Result<(), Error> {
+pub(super) fn kill(node: &NodeDir, deployment: &mut TempDeployment<'_>) -> Result<(), Error> {
     let_replicas_catch_up(node, deployment);
     process::kill(node)?;
     deployment.local.kill(|other| other.port == node.port);
     Ok(())
 }
 
-pub(super) fn pause(node: &NodeFolder, deployment: &TempDeployment<'_>) -> Result<(), Error> {
+pub(super) fn pause(node: &NodeDir, deployment: &TempDeployment<'_>) -> Result<(), Error> {
     let_replicas_catch_up(node, deployment);
     process::signal(node, Signal::SIGSTOP)?;
     wait_for("the node to pause", steady::PATIENCE_MS, deployment.interrupt, || {
@@ -37,7 +37,7 @@ pub(super) fn pause(node: &NodeFolder, deployment: &TempDeployment<'_>) -> Resul
 }
 
 /// Waits for a node's running replicas to catch up, so that a test does not randomly lose its last write.
-fn let_replicas_catch_up(node: &NodeFolder, deployment: &TempDeployment<'_>) {
+fn let_replicas_catch_up(node: &NodeDir, deployment: &TempDeployment<'_>) {
     let auth = with_short_timeout(&deployment.local.auth);
     if State::of(node) == State::Running
         && let Ok(mut master) = Client::open(&node.address(), &auth)
@@ -46,20 +46,20 @@ fn let_replicas_catch_up(node: &NodeFolder, deployment: &TempDeployment<'_>) {
         let ports: Vec<u16> = info.replicas().map(|replica| replica.address.port).collect();
         let replicas: Vec<Address> = running(&deployment.local)
             .filter(|other| ports.contains(&other.port))
-            .map(NodeFolder::address)
+            .map(NodeDir::address)
             .collect();
         // The test may hold a replica back on purpose.
         let _ = replicas::wait_caught_up(&mut master, &replicas, &auth, PATIENCE_MS, deployment.interrupt);
     }
 }
 
-pub(super) fn resume(node: &NodeFolder, deployment: &TempDeployment<'_>) -> Result<(), Error> {
+pub(super) fn resume(node: &NodeDir, deployment: &TempDeployment<'_>) -> Result<(), Error> {
     process::signal(node, Signal::SIGCONT)?;
     wait_ready_if_complete(deployment)
 }
 
 /// Shuts a running node down or kills a paused one, and starts it with its files.
-pub(super) fn restart(node: &NodeFolder, deployment: &mut TempDeployment<'_>) -> Result<(), Error> {
+pub(super) fn restart(node: &NodeDir, deployment: &mut TempDeployment<'_>) -> Result<(), Error> {
     if State::of(node) == State::Running {
         process::stop_all(slice::from_ref(node), deployment.interrupt)?;
     }
@@ -71,7 +71,7 @@ pub(super) fn restart(node: &NodeFolder, deployment: &mut TempDeployment<'_>) ->
 /// Runs FLUSHALL on all masters, and waits for their replicas.
 pub(super) fn flush(deployment: &TempDeployment<'_>) -> Result<(), Error> {
     let local = &deployment.local;
-    let mut servers = local.folder.nodes.iter().filter(|node| node.role != Role::Sentinel);
+    let mut servers = local.dir.nodes.iter().filter(|node| node.role != Role::Sentinel);
     if let Some(node) = servers.find(|node| State::of(node) != State::Running) {
         let reason = "is not running, so it would keep its keys. Restart or resume it, or use a full reset";
         return Err(Error::refused(&node.address(), reason));
@@ -96,7 +96,7 @@ pub(super) fn flush(deployment: &TempDeployment<'_>) -> Result<(), Error> {
 
 /// Waits for readiness only if all nodes are running, because otherwise the deployment may never become ready.
 fn wait_ready_if_complete(deployment: &TempDeployment<'_>) -> Result<(), Error> {
-    let is_complete = running(&deployment.local).count() == deployment.local.folder.nodes.len();
+    let is_complete = running(&deployment.local).count() == deployment.local.dir.nodes.len();
     if is_complete { ready::wait(deployment, None) } else { Ok(()) }
 }
 
@@ -129,7 +129,7 @@ fn promote(port: u16, deployment: &TempDeployment<'_>) -> Result<u16, Error> {
 fn order_failover(deployment: &TempDeployment<'_>) -> Result<u16, Error> {
     let local = &deployment.local;
     let (sentinels, servers): (Vec<_>, Vec<_>) = running(local).partition(|node| node.role == Role::Sentinel);
-    if servers.len() < 2 || 2 * sentinels.len() <= local.folder.with_role(Role::Sentinel).count() {
+    if servers.len() < 2 || 2 * sentinels.len() <= local.dir.with_role(Role::Sentinel).count() {
         return Err(Error::Usage(
             "a failover requires a running replica and a majority of the Sentinels".into(),
         ));
@@ -194,7 +194,7 @@ fn ready_cluster(deployment: &TempDeployment<'_>) -> Result<Cluster, Error> {
     ready::wait(deployment, None)?;
     let mut cluster = ready::cluster(&deployment.local)?;
     cluster.is_disposable = true;
-    if deployment.local.folder.nodes.iter().any(|node| State::of(node) == State::Paused) {
+    if deployment.local.dir.nodes.iter().any(|node| State::of(node) == State::Paused) {
         // Use a short timeout, because every reload of the cluster waits for the paused node.
         cluster.auth = with_short_timeout(&cluster.auth);
     }

@@ -7,7 +7,7 @@
 use super::status::State;
 use client::{Auth, Client, ClientError, Info, Value, attribute};
 use common::parallel::in_parallel;
-use local::folder::{NodeFolder, Role};
+use local::dir::{NodeDir, Role};
 use local::process;
 use local::up::LocalDeployment;
 use operations::cluster::view_of;
@@ -55,7 +55,7 @@ pub(super) struct Baseline(Vec<NodeBaseline>);
 
 /// A connection to a node, and the node's initial state.
 struct NodeBaseline {
-    node: NodeFolder,
+    node: NodeDir,
     auth: Auth,
     client: Client,
     first_fingerprint: String,
@@ -96,7 +96,7 @@ pub(super) fn with_short_timeout(auth: &Auth) -> Auth {
 impl Baseline {
     pub(super) fn take(local: &LocalDeployment<'_>) -> Result<Baseline, Error> {
         let auth = with_short_timeout(&local.auth);
-        in_parallel(&local.folder.nodes, |node| NodeBaseline::open(node, &auth)).map(Baseline)
+        in_parallel(&local.dir.nodes, |node| NodeBaseline::open(node, &auth)).map(Baseline)
     }
 
     /// Empties all nodes. Fails if that is not enough to restore their initial state.
@@ -123,7 +123,7 @@ impl Baseline {
 }
 
 impl NodeBaseline {
-    fn open(node: &NodeFolder, auth: &Auth) -> Result<NodeBaseline, Error> {
+    fn open(node: &NodeDir, auth: &Auth) -> Result<NodeBaseline, Error> {
         let (node, client) = (node.clone(), Client::open(&node.address(), auth)?);
         let mut link = NodeBaseline {
             node,

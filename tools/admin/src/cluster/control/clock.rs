@@ -5,7 +5,7 @@
 
 use super::status::{State, running};
 use config::test_clock::{OFFSET_MAX_MS, Report, Request};
-use local::folder::{NodeFolder, Role};
+use local::dir::{NodeDir, Role};
 use local::process;
 use local::up::LocalDeployment;
 use nix::sys::signal::Signal;
@@ -42,7 +42,7 @@ impl Clock {
             return Ok(());
         }
         // While another node is down, a master may be unable to write.
-        let is_complete = running(local).count() == local.folder.nodes.len();
+        let is_complete = running(local).count() == local.dir.nodes.len();
         if is_complete { self.settle(local) } else { self.send(local, |_| true).map(drop) }
     }
 
@@ -83,7 +83,7 @@ impl Clock {
     fn send(
         &mut self,
         local: &LocalDeployment<'_>,
-        is_selected: impl Fn(&NodeFolder) -> bool,
+        is_selected: impl Fn(&NodeDir) -> bool,
     ) -> Result<Reports, Error> {
         self.0.serial += 1;
         let nodes: Vec<_> = servers(local).filter(|node| is_selected(node)).collect();
@@ -121,8 +121,8 @@ fn require_test_clocks(local: &LocalDeployment<'_>) -> Result<(), Error> {
     }
 }
 
-fn servers<'a>(local: &'a LocalDeployment<'_>) -> impl Iterator<Item = &'a NodeFolder> {
-    local.folder.nodes.iter().filter(|node| node.role != Role::Sentinel)
+fn servers<'a>(local: &'a LocalDeployment<'_>) -> impl Iterator<Item = &'a NodeDir> {
+    local.dir.nodes.iter().filter(|node| node.role != Role::Sentinel)
 }
 
 /// Returns the ports of the servers that may still have expired keys.

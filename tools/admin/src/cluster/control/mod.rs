@@ -13,7 +13,7 @@ use baseline::Baseline;
 use clock::Clock;
 use common::print_line;
 use local::blueprint::DeploymentTemplate;
-use local::folder::{NodeFolder, Role};
+use local::dir::{NodeDir, Role};
 use local::options::StartCommand;
 use local::{conf, process};
 use nix::sys::signal::{Signal, raise};
@@ -137,7 +137,7 @@ impl<'a> Session<'a> {
         interrupt: &'a Interrupt,
     ) -> Result<Self, Error> {
         let deployment = TempDeployment::start(blueprint, interrupt)?;
-        let log_starts = vec![0; deployment.local.folder.nodes.len()];
+        let log_starts = vec![0; deployment.local.dir.nodes.len()];
         let mut session = Session {
             initial,
             deployment,
@@ -164,30 +164,30 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    fn nodes(&self) -> &[NodeFolder] {
-        &self.deployment.local.folder.nodes
+    fn nodes(&self) -> &[NodeDir] {
+        &self.deployment.local.dir.nodes
     }
 
-    fn node(&self, port: u16) -> Result<NodeFolder, Error> {
+    fn node(&self, port: u16) -> Result<NodeDir, Error> {
         let node = self.nodes().iter().find(|node| node.port == port);
         node.cloned().ok_or_else(|| Error::Usage(format!("no node in this deployment uses port {port}")))
     }
 
     /// Describes the deployment's fixed properties, such as its addresses.
     fn description(&self) -> Value {
-        let folder = &self.deployment.local.folder;
-        let describe = |node: &NodeFolder| json!({ "host": node.address().host, "port": node.port, "url": folder.url(node) });
-        let servers = folder.nodes.iter().filter(|node| node.role != Role::Sentinel);
-        let sentinels: Vec<Value> = folder.with_role(Role::Sentinel).map(describe).collect();
-        let ca_file = folder.nodes[0].files_for_clients().into_iter().find(|(option, _)| *option == "cacert");
+        let dir = &self.deployment.local.dir;
+        let describe = |node: &NodeDir| json!({ "host": node.address().host, "port": node.port, "url": dir.url(node) });
+        let servers = dir.nodes.iter().filter(|node| node.role != Role::Sentinel);
+        let sentinels: Vec<Value> = dir.with_role(Role::Sentinel).map(describe).collect();
+        let ca_file = dir.nodes[0].files_for_clients().into_iter().find(|(option, _)| *option == "cacert");
         json!({
             "nodes": servers.map(describe).collect::<Vec<_>>(),
             "sentinels": sentinels,
             "master_name": (!sentinels.is_empty()).then_some(conf::MASTER_NAME),
-            "password": folder.password(),
+            "password": dir.password(),
             "ca_file": ca_file.map(|(_, path)| path),
             "notes": self.deployment.blueprint.notes,
-            "directory": folder.path.to_string_lossy(),
+            "directory": dir.path.to_string_lossy(),
         })
     }
 
@@ -262,7 +262,7 @@ impl<'a> Session<'a> {
 
     /// Returns the log of each node since the last reset, and the output of its process.
     fn logs(&self) -> String {
-        let of_node = |(node, &start): (&NodeFolder, &u64)| {
+        let of_node = |(node, &start): (&NodeDir, &u64)| {
             let text =
                 process::read_from(&node.log_path(), start) + &process::read_from(&node.output_path(), 0);
             let text = if text.is_empty() { "Nothing was logged since the last reset.\n" } else { &text };

@@ -5,7 +5,7 @@ use super::status::running;
 use crate::cluster::temporary::TempDeployment;
 use client::{Address, Client, Info};
 use local::conf::MASTER_NAME;
-use local::folder::Role;
+use local::dir::Role;
 use local::options::Topology;
 use local::up::LocalDeployment;
 use operations::cluster::{Cluster, Member};

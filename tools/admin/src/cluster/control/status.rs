@@ -4,7 +4,7 @@
 use super::baseline::with_short_timeout;
 use client::Client;
 use client::topology::SlotRange;
-use local::folder::{NodeFolder, Role};
+use local::dir::{NodeDir, Role};
 use local::process;
 use local::up::LocalDeployment;
 use nix::unistd::Pid;
@@ -21,7 +21,7 @@ pub(super) enum State {
 }
 
 impl State {
-    pub(super) fn of(node: &NodeFolder) -> State {
+    pub(super) fn of(node: &NodeDir) -> State {
         match process::pid_of(node) {
             Some(pid) if process::is_paused(pid) => State::Paused,
             Some(_) => State::Running,
@@ -37,7 +37,7 @@ pub(super) struct Process {
 }
 
 impl Process {
-    pub(super) fn of(node: &NodeFolder) -> Process {
+    pub(super) fn of(node: &NodeDir) -> Process {
         Process { state: State::of(node), pid: process::pid_of(node).map(Pid::as_raw) }
     }
 }
@@ -51,13 +51,13 @@ pub(super) struct Server {
     slots: Option<Vec<SlotRange>>,
 }
 
-pub(super) fn running<'a>(local: &'a LocalDeployment<'_>) -> impl Iterator<Item = &'a NodeFolder> {
-    local.folder.nodes.iter().filter(|node| State::of(node) == State::Running)
+pub(super) fn running<'a>(local: &'a LocalDeployment<'_>) -> impl Iterator<Item = &'a NodeDir> {
+    local.dir.nodes.iter().filter(|node| State::of(node) == State::Running)
 }
 
 /// Asks the running servers for their roles.
 pub(super) fn roles(local: &LocalDeployment<'_>) -> Result<Vec<Server>, Error> {
-    let ask = |node: &NodeFolder| {
+    let ask = |node: &NodeDir| {
         let mut client = Client::open(&node.address(), &local.auth)?;
         let master = client.info()?.number("master_port");
         let slots = if node.role == Role::ClusterNode { Some(Member::of(client)?.node.slots) } else { None };
@@ -70,12 +70,12 @@ pub(super) fn roles(local: &LocalDeployment<'_>) -> Result<Vec<Server>, Error> {
 pub(super) fn entry(local: &LocalDeployment<'_>) -> u16 {
     let servers: Vec<_> = running(local).filter(|node| node.role != Role::Sentinel).collect();
     let auth = with_short_timeout(&local.auth);
-    let is_master = |node: &NodeFolder| {
+    let is_master = |node: &NodeDir| {
         Client::open(&node.address(), &auth)
             .is_ok_and(|mut client| client.info().is_ok_and(|info| info.is_master()))
     };
     let master = servers.iter().find(|node| servers.len() == 1 || is_master(node));
-    master.or(servers.first()).map_or(local.folder.nodes[0].port, |node| node.port)
+    master.or(servers.first()).map_or(local.dir.nodes[0].port, |node| node.port)
 }
 
 /// Returns the port of the running master of a slot. Outside a cluster, the master has all slots.

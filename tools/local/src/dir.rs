@@ -110,14 +110,14 @@ impl Role {
 }
 
 #[derive(Clone, Debug)]
-pub struct NodeFolder {
+pub struct NodeDir {
     pub role: Role,
     pub port: u16,
     /// The absolute path.
     pub path: PathBuf,
 }
 
-impl NodeFolder {
+impl NodeDir {
     pub fn address(&self) -> Address {
         Address::local(self.port)
     }
@@ -159,8 +159,8 @@ impl NodeFolder {
 
     /// Returns the files that a client needs for TLS, each with the name of its option.
     pub fn files_for_clients(&self) -> Vec<(&'static str, String)> {
-        let TlsOptions { cert_file, key_file, ca_file, ca_folder, .. } = self.client_files();
-        let mut files = vec![("cacert", ca_file), ("cacertdir", ca_folder)];
+        let TlsOptions { cert_file, key_file, ca_file, ca_dir, .. } = self.client_files();
+        let mut files = vec![("cacert", ca_file), ("cacertdir", ca_dir)];
         if !["no", "optional"].iter().any(|word| self.directives().is("tls-auth-clients", word)) {
             files.extend([("cert", cert_file), ("key", key_file)]);
         }
@@ -182,7 +182,7 @@ impl NodeFolder {
             key_file: file(&format!("{own}-key-file")),
             key_password: self.setting(&format!("{own}-key-file-pass")).unwrap_or_default(),
             ca_file: file("tls-ca-cert-file"),
-            ca_folder: file("tls-ca-cert-dir"),
+            ca_dir: file("tls-ca-cert-dir"),
             ..TlsOptions::default()
         }
     }
@@ -207,26 +207,26 @@ pub struct CreationRecord {
 }
 
 #[derive(Debug)]
-pub struct DeploymentFolder {
+pub struct DeploymentDir {
     /// The absolute path, without symbolic links.
     pub path: PathBuf,
     /// The nodes in the order of their roles and ports.
-    pub nodes: Vec<NodeFolder>,
+    pub nodes: Vec<NodeDir>,
     /// The folders that this process has created. They are removed if `up` fails.
     created: Vec<PathBuf>,
 }
 
-impl DeploymentFolder {
+impl DeploymentDir {
     /// Returns the deployment in `path`, or `None` if there is no folder of a node. A deployment of the other kind is
     /// an error.
-    pub fn find(path: &Path, wanted: Deployment) -> Result<Option<DeploymentFolder>, Error> {
+    pub fn find(path: &Path, wanted: Deployment) -> Result<Option<DeploymentDir>, Error> {
         let path = match path.canonicalize() {
             Ok(path) => path,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(Error::file("open", path, error)),
         };
         let entries = fs::read_dir(&path).map_err(|error| Error::file("read the directory", &path, error))?;
-        let mut nodes: Vec<NodeFolder> =
+        let mut nodes: Vec<NodeDir> =
             entries.filter_map(|entry| node_in(entry.ok()?.path(), wanted)).collect();
         nodes.sort_by_key(|node| (node.role, node.port));
         if nodes.is_empty() {
@@ -238,12 +238,12 @@ impl DeploymentFolder {
         {
             only.role = Role::Standalone;
         }
-        let folder = DeploymentFolder { path, nodes, created: Vec::new() };
-        if folder.deployment() != wanted {
-            let tool = folder.deployment().words().tool;
-            return Err(Error::Usage(format!("{} was created by 'balas {tool} up'", folder.path.display())));
+        let dir = DeploymentDir { path, nodes, created: Vec::new() };
+        if dir.deployment() != wanted {
+            let tool = dir.deployment().words().tool;
+            return Err(Error::Usage(format!("{} was created by 'balas {tool} up'", dir.path.display())));
         }
-        Ok(Some(folder))
+        Ok(Some(dir))
     }
 
     pub fn deployment(&self) -> Deployment {
@@ -268,9 +268,9 @@ impl DeploymentFolder {
         Some(CreationRecord { masters: lines.next()?.parse().ok()?, settings: lines.map(str::to_owned).collect() })
     }
 
-    /// Like [`DeploymentFolder::find`], but a folder without nodes is an error.
-    pub fn open(path: &Path, wanted: Deployment) -> Result<DeploymentFolder, Error> {
-        DeploymentFolder::find(path, wanted)?.ok_or_else(|| {
+    /// Like [`DeploymentDir::find`], but a folder without nodes is an error.
+    pub fn open(path: &Path, wanted: Deployment) -> Result<DeploymentDir, Error> {
+        DeploymentDir::find(path, wanted)?.ok_or_else(|| {
             let MessagePhrases { noun, tool, .. } = wanted.words();
             Error::Usage(format!("{} holds no {noun} created by 'balas {tool} up'", path.display()))
         })
@@ -282,10 +282,10 @@ impl DeploymentFolder {
         nodes: &[NewNode],
         record: &CreationRecord,
         has_tls: bool,
-    ) -> Result<DeploymentFolder, Error> {
-        let mut folder = DeploymentFolder { path: path.to_owned(), nodes: Vec::new(), created: Vec::new() };
-        folder.create_nodes(nodes, record, has_tls).inspect_err(|_| folder.remove_created())?;
-        Ok(folder)
+    ) -> Result<DeploymentDir, Error> {
+        let mut dir = DeploymentDir { path: path.to_owned(), nodes: Vec::new(), created: Vec::new() };
+        dir.create_nodes(nodes, record, has_tls).inspect_err(|_| dir.remove_created())?;
+        Ok(dir)
     }
 
     fn create_nodes(&mut self, nodes: &[NewNode], record: &CreationRecord, has_tls: bool) -> Result<(), Error> {
@@ -302,7 +302,7 @@ impl DeploymentFolder {
             certificates.create()?;
         }
         for &NewNode { role, port, ref conf, ref users } in nodes {
-            let node = NodeFolder { role, port, path: self.path.join(port.to_string()) };
+            let node = NodeDir { role, port, path: self.path.join(port.to_string()) };
             // Deliberately fails if the directory exists, because it may contain data.
             fs::create_dir(&node.path).map_err(|error| Error::file("create", &node.path, error))?;
             self.created.push(node.path.clone());
@@ -360,12 +360,12 @@ impl DeploymentFolder {
         !self.created.is_empty()
     }
 
-    pub fn with_role(&self, role: Role) -> impl Iterator<Item = &NodeFolder> {
+    pub fn with_role(&self, role: Role) -> impl Iterator<Item = &NodeDir> {
         self.nodes.iter().filter(move |node| node.role == role)
     }
 
     pub fn addresses(&self) -> Vec<Address> {
-        self.nodes.iter().map(NodeFolder::address).collect()
+        self.nodes.iter().map(NodeDir::address).collect()
     }
 
     /// Whether the nodes' main ports use TLS.
@@ -383,7 +383,7 @@ impl DeploymentFolder {
     }
 
     /// Returns the command with which the user connects to a node.
-    pub fn cli_command(&self, node: &NodeFolder, auth: &Auth) -> String {
+    pub fn cli_command(&self, node: &NodeDir, auth: &Auth) -> String {
         if node.role != Role::Sentinel && (self.password().is_some() || self.has_mapped_ports()) {
             return format!("{} cli --dir {}", program(), shell_word(&self.path.to_string_lossy()));
         }
@@ -399,7 +399,7 @@ impl DeploymentFolder {
     }
 
     /// Returns the URL of a node, with the password.
-    pub fn url(&self, node: &NodeFolder) -> String {
+    pub fn url(&self, node: &NodeDir) -> String {
         let scheme = if self.has_tls() { "rediss" } else { "redis" };
         let login = self
             .password()
@@ -432,14 +432,14 @@ impl DeploymentFolder {
 }
 
 /// Returns the node whose folder is `path`, or `None` if this is not the folder of a node.
-fn node_in(path: PathBuf, deployment: Deployment) -> Option<NodeFolder> {
+fn node_in(path: PathBuf, deployment: Deployment) -> Option<NodeDir> {
     let port = path.file_name()?.to_str()?.parse().ok()?;
     let server = match deployment {
         Deployment::Cluster => Role::ClusterNode,
         Deployment::Sentinel => Role::Server,
     };
     let role = [server, Role::Sentinel].into_iter().find(|role| path.join(role.conf_name()).is_file())?;
-    Some(NodeFolder { role, port, path })
+    Some(NodeDir { role, port, path })
 }
 
 /// Creates a file that only the user can read, because it can contain a password.

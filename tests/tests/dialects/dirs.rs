@@ -10,7 +10,7 @@ use std::process::Command;
 const SAVES: &str = "save 3600 1";
 
 fn header(server: &Server) -> String {
-    String::from_utf8_lossy(&fs::read(server.folder.join("dump.rdb")).unwrap()[..9]).into_owned()
+    String::from_utf8_lossy(&fs::read(server.dir.join("dump.rdb")).unwrap()[..9]).into_owned()
 }
 
 pub(super) fn rewrite_aof(server: &Server) {
@@ -24,7 +24,7 @@ pub(super) fn rewrite_aof(server: &Server) {
 /// Runs `balas check-rdb` or `balas check-aof`. Returns whether it has succeeded, and its output.
 pub(super) fn check(server: &Server, tool: &str, file: &str) -> (bool, String) {
     let output =
-        Command::new(Kind::Balas.program()).arg(tool).arg(server.folder.join(file)).output().unwrap();
+        Command::new(Kind::Balas.program()).arg(tool).arg(server.dir.join(file)).output().unwrap();
     (output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
@@ -158,7 +158,7 @@ fn a_file_of_an_unknown_version_is_called_that() {
     for header in [b"REDIS0018", b"VALKEY082"] {
         let mut file = [&header[..], b"\xfe\x00\x00\x03key\x05value\xff"].concat();
         file.extend(persistence::crc64::crc64(0, &file).to_le_bytes());
-        fs::write(server.folder.join(BASE), &file).unwrap();
+        fs::write(server.dir.join(BASE), &file).unwrap();
         let log = fail_to_start(&mut server);
         assert!(log.contains("unknown RDB version") && !log.contains("--fix"), "{log}");
         for (tool, name) in [("check-rdb", BASE), ("check-aof", "appendonlydir/appendonly.aof.manifest")] {
@@ -169,7 +169,7 @@ fn a_file_of_an_unknown_version_is_called_that() {
         assert_eq!(server.ask(&["GET", "key"]), "value");
         server.terminate();
         file[12] ^= 1;
-        fs::write(server.folder.join(BASE), &file).unwrap();
+        fs::write(server.dir.join(BASE), &file).unwrap();
         assert!(!check(&server, "check-rdb", BASE).1.contains("healthy"));
     }
 }

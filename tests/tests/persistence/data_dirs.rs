@@ -1,6 +1,6 @@
 //! Data folders that change while the server runs, and details of configuration files.
 
-use balas_tests::folder::TempFolder;
+use balas_tests::dir::TempDir;
 use balas_tests::server::{Kind, Server, both};
 use balas_tests::wait::{SOON, wait_until};
 use std::fs;
@@ -13,8 +13,8 @@ fn start(directives: &[&str]) -> Server {
 }
 
 /// Changes the server's working directory with CONFIG SET.
-fn change_folder(node: &Server) {
-    let new = node.folder.join("new");
+fn change_dir(node: &Server) {
+    let new = node.dir.join("new");
     fs::create_dir(&new).expect("a new folder");
     node.ok(&[b"CONFIG", &b"SET"[..], b"dir", new.as_os_str().as_bytes()]);
 }
@@ -28,7 +28,7 @@ fn rewrite_and_restart(node: &mut Server) {
 fn after_a_change_of_the_folder_the_aof_is_written_there() {
     let mut node = start(&["appendonly yes"]);
     node.ok(&["SET", "before", "1"]);
-    change_folder(&node);
+    change_dir(&node);
     node.ask(&["BGREWRITEAOF"]);
     wait_until("the rewrite ends", SOON, || node.info_number("aof_rewrite_in_progress") == 0);
     node.ok(&["SET", "after", "1"]);
@@ -41,7 +41,7 @@ fn after_a_change_of_the_folder_a_cluster_node_keeps_its_id_and_slots() {
     let mut node = start(&["cluster-enabled yes"]);
     node.ok(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]);
     let id = node.id();
-    change_folder(&node);
+    change_dir(&node);
     rewrite_and_restart(&mut node);
     assert_eq!(node.id(), id);
     assert_eq!(node.info("cluster_slots_assigned"), "16384");
@@ -51,8 +51,8 @@ fn after_a_change_of_the_folder_a_cluster_node_keeps_its_id_and_slots() {
 fn files_are_written_to_the_folder_after_it_is_renamed() {
     for aof in ["appendonly no", "appendonly yes"] {
         let mut node = start(&[aof]);
-        let moved = node.folder.with_extension("moved");
-        fs::rename(&node.folder, &moved).expect("renamed");
+        let moved = node.dir.with_extension("moved");
+        fs::rename(&node.dir, &moved).expect("renamed");
         node.ok(&["SET", "k", "v"]);
         node.ok(&["SAVE"]);
         node.ask(&["BGREWRITEAOF"]);
@@ -61,7 +61,7 @@ fn files_are_written_to_the_folder_after_it_is_renamed() {
         assert!(moved.join("dump.rdb").exists());
         assert_eq!(node.client().config("dir"), moved.display().to_string());
         node.terminate();
-        fs::rename(&moved, &node.folder).expect("renamed");
+        fs::rename(&moved, &node.dir).expect("renamed");
         node.restart();
         assert_eq!(node.ask(&["GET", "k"]), "v");
     }
@@ -75,10 +75,10 @@ fn a_removed_folder_can_be_replaced_by_one_with_the_same_path() {
         wait_until("the rewrite ends", SOON, || fields.iter().all(|field| node.info_number(field) == 0));
     };
     node.ok(&["SET", "k", "v"]);
-    change_folder(&node);
+    change_dir(&node);
     await_rewrite();
-    fs::remove_dir_all(node.folder.join("new")).expect("removed");
-    change_folder(&node);
+    fs::remove_dir_all(node.dir.join("new")).expect("removed");
+    change_dir(&node);
     await_rewrite();
     let rewrites = node.info_number("aof_rewrites");
     node.ok(&["CONFIG", "SET", "dir", "."]);
@@ -90,15 +90,15 @@ fn a_removed_folder_can_be_replaced_by_one_with_the_same_path() {
 
 #[test]
 fn the_paths_of_include_are_patterns_as_for_glob() {
-    let folder = TempFolder::new();
-    fs::create_dir(folder.join("conf.d")).expect("a new folder");
-    let write = |name: &str, text: &str| fs::write(folder.join(name), text).expect("a file");
+    let dir = TempDir::new();
+    fs::create_dir(dir.join("conf.d")).expect("a new folder");
+    let write = |name: &str, text: &str| fs::write(dir.join(name), text).expect("a file");
     write("conf.d/10-auth.conf", "requirepass secret\n");
     write("conf.d/a1b.conf", "timeout 11\n");
     write("conf.d/.a2b.conf", "not a directive\n");
     write("conf.d/c1.conf", "maxclients 77\n");
     let patterns = ["[0-9]*.conf", "a*b*.conf", "*.conf", "c?.conf", "nothing*.conf"];
-    let path = folder.display();
+    let path = dir.display();
     let mut lines: Vec<String> =
         patterns.iter().map(|pattern| format!("include {path}/conf.d/{pattern}")).collect();
     lines.push(format!("include {path}/missing/*.conf"));
@@ -116,7 +116,7 @@ fn the_paths_of_include_are_patterns_as_for_glob() {
 fn a_password_that_is_not_utf_8_survives_config_rewrite() {
     let password = b"p\xe4ss";
     let mut node = start(&[]);
-    let file = node.folder.join("redis.conf");
+    let file = node.dir.join("redis.conf");
     let text = fs::read(&file).expect("the file");
     fs::write(&file, [&text[..], b"# caf\xe9\n"].concat()).expect("written");
     node.ok(&[&b"ACL"[..], b"SETUSER", b"other", b"on", b"~*", b"+@all", b">secret"]);
@@ -136,10 +136,10 @@ fn a_password_that_is_not_utf_8_survives_config_rewrite() {
 #[test]
 fn config_rewrite_does_not_copy_save_points_of_an_included_file() {
     let mut node = start(&["save 20 20"]);
-    fs::write(node.folder.join("more.conf"), "save 10 10\n").expect("written");
-    let file = node.folder.join("redis.conf");
+    fs::write(node.dir.join("more.conf"), "save 10 10\n").expect("written");
+    let file = node.dir.join("redis.conf");
     let text = fs::read_to_string(&file).expect("the file");
-    fs::write(&file, format!("{text}include {}/more.conf\n", node.folder.display())).expect("written");
+    fs::write(&file, format!("{text}include {}/more.conf\n", node.dir.display())).expect("written");
     node.restart();
     for _ in 0..3 {
         assert_eq!(node.client().config("save"), "20 20 10 10");

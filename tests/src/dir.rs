@@ -6,17 +6,17 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 /// An empty folder, removed with its content when dropped.
 #[derive(Debug)]
-pub struct TempFolder(PathBuf);
+pub struct TempDir(PathBuf);
 
-impl TempFolder {
+impl TempDir {
     #[allow(clippy::new_without_default, reason = "it creates a folder")]
-    pub fn new() -> TempFolder {
+    pub fn new() -> TempDir {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         loop {
             let name = format!("balas-test-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
             let path = std::env::temp_dir().join(name);
             match std::fs::create_dir(&path) {
-                Ok(()) => return TempFolder(path),
+                Ok(()) => return TempDir(path),
                 // An interrupted test had the same process ID.
                 Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {}
                 Err(error) => panic!("{}: {error}", path.display()),
@@ -30,7 +30,7 @@ impl TempFolder {
     }
 }
 
-impl Deref for TempFolder {
+impl Deref for TempDir {
     type Target = Path;
 
     fn deref(&self) -> &Path {
@@ -38,13 +38,13 @@ impl Deref for TempFolder {
     }
 }
 
-impl AsRef<Path> for TempFolder {
+impl AsRef<Path> for TempDir {
     fn as_ref(&self) -> &Path {
         &self.0
     }
 }
 
-impl Drop for TempFolder {
+impl Drop for TempDir {
     fn drop(&mut self) {
         let _ = std::fs::remove_dir_all(&self.0);
     }
