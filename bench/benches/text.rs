@@ -1,4 +1,4 @@
-//! The search engine's side of `text.py`. It reads lines with tabs between their words, and answers `figures`.
+//! The search engine's side of `text.py`. It reads lines with tabs between their words, and answers `metrics`.
 
 use keyspace::types::Limits;
 use keyspace::types::hash::HashValue;

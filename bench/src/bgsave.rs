@@ -2,7 +2,7 @@
 
 use crate::clock::{Stopwatch, sleep_ms, sleep_us};
 use crate::error::BenchError;
-use crate::figures::Figure;
+use crate::metrics::Metric;
 use crate::memory::{self, VALUE_BYTES};
 use crate::proc;
 use crate::server::Server;
@@ -31,7 +31,7 @@ const SAMPLE_MS: u64 = 20;
 const PAUSE: &str = "Longest wait of a writer, ms";
 
 /// The groups and names of the results of a round.
-const FIGURES: [(&str, &str); 4] = [
+const METRICS: [(&str, &str); 4] = [
     (PAUSE, "without BGSAVE"),
     (PAUSE, "during BGSAVE"),
     ("Duration of a snapshot, s", "BGSAVE"),
@@ -40,9 +40,9 @@ const FIGURES: [(&str, &str); 4] = [
 
 /// Starts a server of each program and writes `keys` keys. Returns the longest latency of SETs without and during a
 /// BGSAVE, and the time and the memory that the BGSAVE needs.
-pub fn measure(programs: &[&Path], keys: u64, rounds: u32) -> Result<Vec<Figure>, BenchError> {
+pub fn measure(programs: &[&Path], keys: u64, rounds: u32) -> Result<Vec<Metric>, BenchError> {
     println!("\nBGSAVE: {keys} keys, {WRITERS} clients with -P {PIPELINE} SETs, 50,000 a second");
-    let mut figures = Vec::new();
+    let mut metrics = Vec::new();
     for program in programs {
         let server = Server::start(program)?;
         if !(server.supports(&["INFO", "persistence"])? && server.supports(&["BGSAVE"])?) {
@@ -52,18 +52,18 @@ pub fn measure(programs: &[&Path], keys: u64, rounds: u32) -> Result<Vec<Figure>
         wait_saved(&server)?;
         memory::fill(&server, keys)?;
         let results = (0..rounds).map(|_| round(&server, keys)).collect::<Result<Vec<_>, _>>()?;
-        for (nth, (group, name)) in FIGURES.into_iter().enumerate() {
+        for (nth, (group, name)) in METRICS.into_iter().enumerate() {
             let runs: Vec<f64> = results.iter().filter_map(|result| result[nth]).collect();
-            figures.extend(Figure::of(group, name, &server.name, &runs));
+            metrics.extend(Metric::of(group, name, &server.name, &runs));
         }
         eprint!(".");
     }
     eprintln!();
-    figures.sort_by_key(|figure| FIGURES.iter().position(|&known| known == (&figure.group, &figure.name)));
-    Ok(figures)
+    metrics.sort_by_key(|metric| METRICS.iter().position(|&known| known == (&metric.group, &metric.name)));
+    Ok(metrics)
 }
 
-/// Returns a result for each of the [`FIGURES`].
+/// Returns a result for each of the [`METRICS`].
 fn round(server: &Server, keys: u64) -> Result<[Option<f64>; 4], BenchError> {
     let (quiet_us, _) =
         under_load(server, keys, || watch_until(server, || (), |elapsed_ms, _| elapsed_ms > QUIET_MS))?;

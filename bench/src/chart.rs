@@ -2,7 +2,7 @@
 //!
 //! The chart has no background. Its colours have about the same contrast to white and to black.
 
-use crate::figures::{Figure, Figures};
+use crate::metrics::{Metric, Metrics};
 use std::fmt::{self, Write};
 
 pub(crate) const TEXT_COLOUR: &str = "#78818c";
@@ -15,13 +15,13 @@ const NAME_WIDTH: usize = 140;
 const LONGEST_BAR: f64 = 240.0;
 /// The distance between two bars of a figure.
 const BAR_STEP: usize = 14;
-const FIGURE_GAP: usize = 9;
+const METRIC_GAP: usize = 9;
 const TITLE_HEIGHT: usize = 36;
 const LEGEND_HEIGHT: usize = 44;
 
-pub fn draw(figures: &Figures) -> String {
-    let mut chart = Chart { servers: distinct(&figures.all, |figure| &figure.server), svg: String::new() };
-    let height = chart.draw(figures).expect("a String accepts all text");
+pub fn draw(metrics: &Metrics) -> String {
+    let mut chart = Chart { servers: distinct(&metrics.all, |metric| &metric.server), svg: String::new() };
+    let height = chart.draw(metrics).expect("a String accepts all text");
     let width = 2 * PANEL_WIDTH + MARGIN;
     format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" \
@@ -37,11 +37,11 @@ struct Chart<'a> {
 
 impl Chart<'_> {
     /// Draws each panel below the shorter one of two columns. Returns the height.
-    fn draw(&mut self, figures: &Figures) -> Result<usize, fmt::Error> {
-        self.legend(&figures.machine)?;
+    fn draw(&mut self, metrics: &Metrics) -> Result<usize, fmt::Error> {
+        self.legend(&metrics.machine)?;
         let mut bottoms = [LEGEND_HEIGHT; 2];
-        for group in distinct(&figures.all, |figure| &figure.group) {
-            let panel: Vec<Figure> = figures.all.iter().filter(|it| it.group == group).cloned().collect();
+        for group in distinct(&metrics.all, |metric| &metric.group) {
+            let panel: Vec<Metric> = metrics.all.iter().filter(|it| it.group == group).cloned().collect();
             let column = usize::from(bottoms[1] < bottoms[0]);
             bottoms[column] = self.panel(group, &panel, MARGIN + column * PANEL_WIDTH, bottoms[column])?;
         }
@@ -58,21 +58,21 @@ impl Chart<'_> {
     }
 
     /// Draws the figures of a group, all to one scale that begins at 0. Returns the bottom of the panel.
-    fn panel(&mut self, title: &str, figures: &[Figure], x: usize, top: usize) -> Result<usize, fmt::Error> {
+    fn panel(&mut self, title: &str, metrics: &[Metric], x: usize, top: usize) -> Result<usize, fmt::Error> {
         self.text(x, top + TITLE_HEIGHT - 10, "font-weight=\"bold\" font-size=\"14\"", title)?;
-        let largest = figures.iter().map(|figure| figure.median).fold(f64::MIN_POSITIVE, f64::max);
+        let largest = metrics.iter().map(|metric| metric.median).fold(f64::MIN_POSITIVE, f64::max);
         let mut y = top + TITLE_HEIGHT;
-        for name in distinct(figures, |figure| &figure.name) {
-            let bars: Vec<&Figure> = figures.iter().filter(|figure| figure.name == name).collect();
+        for name in distinct(metrics, |metric| &metric.name) {
+            let bars: Vec<&Metric> = metrics.iter().filter(|metric| metric.name == name).collect();
             self.text(x + NAME_WIDTH - 8, y + bars.len() * BAR_STEP / 2 + 4, "text-anchor=\"end\"", name)?;
-            for figure in bars {
-                let length = (figure.median / largest * LONGEST_BAR).max(1.0);
-                self.bar(x + NAME_WIDTH, y, length, &figure.server)?;
+            for metric in bars {
+                let length = (metric.median / largest * LONGEST_BAR).max(1.0);
+                self.bar(x + NAME_WIDTH, y, length, &metric.server)?;
                 let end = x + NAME_WIDTH + length as usize;
-                self.text(end + 5, y + 10, "font-size=\"12\"", &rounded(figure.median))?;
+                self.text(end + 5, y + 10, "font-size=\"12\"", &rounded(metric.median))?;
                 y += BAR_STEP;
             }
-            y += FIGURE_GAP;
+            y += METRIC_GAP;
         }
         Ok(y)
     }
@@ -90,9 +90,9 @@ impl Chart<'_> {
 }
 
 /// Returns the different values of a field, in the order of their first use.
-fn distinct<'a>(figures: &'a [Figure], field: impl Fn(&'a Figure) -> &'a String) -> Vec<&'a str> {
+fn distinct<'a>(metrics: &'a [Metric], field: impl Fn(&'a Metric) -> &'a String) -> Vec<&'a str> {
     let mut values = Vec::new();
-    for value in figures.iter().map(|figure| field(figure).as_str()) {
+    for value in metrics.iter().map(|metric| field(metric).as_str()) {
         if !values.contains(&value) {
             values.push(value);
         }
@@ -117,8 +117,8 @@ mod tests {
 
     #[test]
     fn bars_are_to_scale_and_names_stay_text() {
-        let all = [("<a>", 1.0), ("b & c", 4.0)].map(|(server, run)| Figure::of("g", "SET", server, &[run]));
-        let svg = draw(&Figures { machine: "m".into(), all: all.into_iter().flatten().collect() });
+        let all = [("<a>", 1.0), ("b & c", 4.0)].map(|(server, run)| Metric::of("g", "SET", server, &[run]));
+        let svg = draw(&Metrics { machine: "m".into(), all: all.into_iter().flatten().collect() });
         for part in [r#"width="60.0""#, r#"width="240.0""#, ">&lt;a&gt;<", ">b &amp; c<", ">1.00<", ">4.0<"] {
             assert!(svg.contains(part), "{part} is not in {svg}");
         }
@@ -128,9 +128,9 @@ mod tests {
     fn the_chart_of_the_manual_shows_the_recorded_figures() {
         let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
         for name in ["benchmarks", "latency"] {
-            let figures = Figures::read(&docs.join(format!("reference/{name}.tsv"))).unwrap();
+            let metrics = Metrics::read(&docs.join(format!("reference/{name}.tsv"))).unwrap();
             let chart = std::fs::read_to_string(docs.join(format!("images/{name}.svg"))).unwrap();
-            assert_eq!(draw(&figures), chart);
+            assert_eq!(draw(&metrics), chart);
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::cluster::{self, wait};
 use crate::error::BenchError;
-use crate::figures::Figure;
+use crate::metrics::Metric;
 use crate::proc;
 use crate::server::{CLIENT_CORE, Server, Setup};
 use crate::speed;
@@ -56,14 +56,14 @@ const EVICTING: Case =
     Case { name: "SET that evicts", keys: 100_000_000, command: &["SET", "cache:__rand_int__", LARGE_VALUE] };
 
 /// Runs all commands with this pipeline depth, on new servers.
-pub fn measure(programs: &[&Path], pipeline: u32, rounds: u32) -> Result<Vec<Figure>, BenchError> {
+pub fn measure(programs: &[&Path], pipeline: u32, rounds: u32) -> Result<Vec<Metric>, BenchError> {
     let shards: Vec<Shard> =
         programs.iter().map(|program| Shard::start(program)).collect::<Result<_, _>>()?;
     let (group, requests) = match pipeline {
         1 => ("CPU time per command without pipeline, µs".to_owned(), 20_000),
         _ => (format!("CPU time per command in pipelines of {pipeline}, µs"), 120_000),
     };
-    let mut figures = Vec::new();
+    let mut metrics = Vec::new();
     for case in CASES.iter().chain([&EVICTING]) {
         // An unmeasured run creates the keys or fills the memory, so that all rounds do the same.
         let unmeasured = 3 * case.keys.clamp(35_000, 100_000);
@@ -75,13 +75,13 @@ pub fn measure(programs: &[&Path], pipeline: u32, rounds: u32) -> Result<Vec<Fig
                 runs[i].extend(shards[i].cpu_us_per_command(case, pipeline, requests)?);
             }
         }
-        let figure =
-            |(shard, runs): (&Shard, Vec<f64>)| Figure::of(&group, case.name, &shard.master.name, &runs);
-        figures.extend(shards.iter().zip(runs).filter_map(figure));
+        let metric =
+            |(shard, runs): (&Shard, Vec<f64>)| Metric::of(&group, case.name, &shard.master.name, &runs);
+        metrics.extend(shards.iter().zip(runs).filter_map(metric));
         eprint!(".");
     }
     eprintln!();
-    Ok(figures)
+    Ok(metrics)
 }
 
 /// A master with all slots, and its replica, which runs on the core of the clients.

@@ -3,7 +3,7 @@
 use crate::clock::{Stopwatch, sleep_ms};
 use crate::cluster::{self, wait};
 use crate::error::BenchError;
-use crate::figures::Figure;
+use crate::metrics::Metric;
 use crate::server::{CLIENT_CORE, SERVER_CORE, Server, Setup};
 use crate::{stats, table};
 use client::{Client, Value};
@@ -24,9 +24,9 @@ pub(crate) struct Outage {
 }
 
 /// Prints and returns the outages of each program, with a new cluster for each run.
-pub fn compare(programs: &[&Path], node_timeout_ms: u64, rounds: u32) -> Result<Vec<Figure>, BenchError> {
+pub fn compare(programs: &[&Path], node_timeout_ms: u64, rounds: u32) -> Result<Vec<Metric>, BenchError> {
     let group = format!("Failover with a node timeout of {node_timeout_ms} ms, s");
-    let (mut rows, mut figures) = (Vec::new(), Vec::new());
+    let (mut rows, mut metrics) = (Vec::new(), Vec::new());
     for (signal, effect) in SIGNALS {
         for program in programs {
             let (mut name, mut times, mut lost_writes) = (String::new(), Vec::new(), 0);
@@ -38,7 +38,7 @@ pub fn compare(programs: &[&Path], node_timeout_ms: u64, rounds: u32) -> Result<
                 lost_writes += outage.lost_writes;
             }
             let seconds: Vec<f64> = times.iter().map(|ms| ms / 1000.0).collect();
-            figures.extend(Figure::of(&group, &format!("master {effect}"), &name, &seconds));
+            metrics.extend(Metric::of(&group, &format!("master {effect}"), &name, &seconds));
             let all: Vec<String> = times.iter().map(f64::to_string).collect();
             let median = table::number(stats::median(&times), 0);
             rows.push(vec![format!("SIG{signal}"), name, median, all.join(" "), lost_writes.to_string()]);
@@ -46,7 +46,7 @@ pub fn compare(programs: &[&Path], node_timeout_ms: u64, rounds: u32) -> Result<
     }
     println!("\nTime without writes, with a node timeout of {node_timeout_ms} ms");
     table::print(&["signal", "server", "median ms", "all runs", "lost writes"].map(str::to_owned), &rows);
-    Ok(figures)
+    Ok(metrics)
 }
 
 /// Starts three masters, and a replica of the first one, which runs on the core of the clients.

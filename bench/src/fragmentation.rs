@@ -3,7 +3,7 @@
 
 use crate::clock::{Stopwatch, sleep_ms};
 use crate::error::BenchError;
-use crate::figures::Figure;
+use crate::metrics::Metric;
 use crate::memory::{KEY_BYTES, key};
 use crate::proc;
 use crate::server::{Server, Setup};
@@ -50,9 +50,9 @@ const PHASES: [(&str, Phase); 5] = [
 type Results = Vec<(&'static str, &'static str, f64)>;
 
 /// Runs both workloads on new servers. The programs from `first_stock` on are stock servers.
-pub fn measure(programs: &[&Path], first_stock: usize, rounds: u32) -> Result<Vec<Figure>, BenchError> {
+pub fn measure(programs: &[&Path], first_stock: usize, rounds: u32) -> Result<Vec<Metric>, BenchError> {
     println!("\nFragmentation: maxmemory 200mb with allkeys-lru, stock servers with {STOCK_SETTINGS}");
-    let mut figures = Vec::new();
+    let mut metrics = Vec::new();
     for (index, program) in programs.iter().enumerate() {
         let settings = if index < first_stock { "" } else { STOCK_SETTINGS };
         let limit = format!("--maxmemory {MAXMEMORY_BYTES} --maxmemory-policy allkeys-lru");
@@ -62,13 +62,13 @@ pub fn measure(programs: &[&Path], first_stock: usize, rounds: u32) -> Result<Ve
         let server = start()?;
         for (nth, &(group, name, _)) in results[0].iter().enumerate() {
             let runs: Vec<f64> = results.iter().map(|result| result[nth].2).collect();
-            figures.extend(Figure::of(group, name, &server.name, &runs).map(|figure| (nth, figure)));
+            metrics.extend(Metric::of(group, name, &server.name, &runs).map(|metric| (nth, metric)));
         }
         eprint!(".");
     }
     eprintln!();
-    figures.sort_by_key(|&(nth, _)| nth);
-    Ok(figures.into_iter().map(|(_, figure)| figure).collect())
+    metrics.sort_by_key(|&(nth, _)| nth);
+    Ok(metrics.into_iter().map(|(_, metric)| metric).collect())
 }
 
 fn change_sizes(server: &Server) -> Result<Results, BenchError> {

@@ -9,7 +9,7 @@
 pub mod clock;
 pub mod error;
 pub mod stats;
-pub mod figures;
+pub mod metrics;
 pub mod table;
 pub mod chart;
 pub mod proc;

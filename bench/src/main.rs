@@ -1,6 +1,6 @@
 //! `balas-bench`, the command line of this crate. The doc comments of the arguments are the text of `--help`.
 
-use balas_bench::figures::{Figure, Figures};
+use balas_bench::metrics::{Metric, Metrics};
 use balas_bench::server::{self, Server, Setup};
 use balas_bench::{BenchError, bgsave, chart, data, deployed, failover, memory, proc, serving, speed, table};
 use balas_bench::{instructions, latency, migration, restart, shapes, sync, threads, vectors};
@@ -121,7 +121,7 @@ fn main() -> ExitCode {
 
 fn run(args: &Cli) -> Result<(), BenchError> {
     if let Some(path) = &args.chart {
-        print!("{}", chart::draw(&Figures::read(path)?));
+        print!("{}", chart::draw(&Metrics::read(path)?));
         return Ok(());
     }
     // A wrong path is noticed before the first measurement.
@@ -139,9 +139,9 @@ fn run(args: &Cli) -> Result<(), BenchError> {
             threads::compare(balas, &programs[base..], &args.threads, &load)
         });
     }
-    let print_and_record = |figures: Vec<Figure>| {
-        table::print_figures(&figures);
-        record(args, figures)
+    let print_and_record = |metrics: Vec<Metric>| {
+        table::print_metrics(&metrics);
+        record(args, metrics)
     };
     // Its servers need both cores, and would inherit the core of this process.
     if args.restart {
@@ -172,7 +172,7 @@ fn run(args: &Cli) -> Result<(), BenchError> {
         record(args, memory::compare(&programs, base, args.keys.unwrap_or(2_000_000))?)?;
     }
     if args.fragmentation {
-        table::print_figures(&balas_bench::fragmentation::measure(&programs, base, args.rounds)?);
+        table::print_metrics(&balas_bench::fragmentation::measure(&programs, base, args.rounds)?);
     }
     if args.bgsave {
         print_and_record(bgsave::measure(&programs, args.keys.unwrap_or(2_000_000), args.rounds)?)?;
@@ -240,11 +240,11 @@ fn compare_speed(args: &Cli, programs: &[&Path], base: usize) -> Result<(), Benc
 }
 
 /// Adds results to the file of `--record`, if there is one.
-fn record(args: &Cli, new: Vec<Figure>) -> Result<(), BenchError> {
+fn record(args: &Cli, new: Vec<Metric>) -> Result<(), BenchError> {
     let Some(path) = &args.record else { return Ok(()) };
-    let mut figures = Figures::resume(path, proc::machine())?;
-    figures.replace(new);
-    figures.write(path)
+    let mut metrics = Metrics::resume(path, proc::machine())?;
+    metrics.replace(new);
+    metrics.write(path)
 }
 
 fn start(programs: &[&Path], settings: &str) -> Result<Vec<Server>, BenchError> {

@@ -1,7 +1,7 @@
 //! `--memory`: measures the memory per key.
 
 use crate::error::BenchError;
-use crate::figures::Figure;
+use crate::metrics::Metric;
 use crate::proc;
 use crate::server::Server;
 use crate::table;
@@ -16,7 +16,7 @@ pub const VALUE_BYTES: usize = 32;
 const BATCH: u64 = 1000;
 
 /// Starts a server of each program, writes `keys` keys, and prints and returns the resident bytes per key.
-pub fn compare(programs: &[&Path], base: usize, keys: u64) -> Result<Vec<Figure>, BenchError> {
+pub fn compare(programs: &[&Path], base: usize, keys: u64) -> Result<Vec<Metric>, BenchError> {
     println!("\nMemory: {keys} keys of {KEY_BYTES} bytes with values of {VALUE_BYTES} bytes");
     let mut measured = Vec::new();
     for program in programs {
@@ -41,10 +41,10 @@ pub fn compare(programs: &[&Path], base: usize, keys: u64) -> Result<Vec<Figure>
     let head = ["server", "RSS bytes/key", "beyond key and value", "×"].map(str::to_owned);
     table::print(&head, &rows);
     let case = format!("{keys} keys");
-    let figure = |(name, bytes): &(String, Option<f64>)| {
-        Figure::of("Memory per key, bytes", &case, name, bytes.as_slice())
+    let metric = |(name, bytes): &(String, Option<f64>)| {
+        Metric::of("Memory per key, bytes", &case, name, bytes.as_slice())
     };
-    Ok(measured.iter().filter_map(figure).collect())
+    Ok(measured.iter().filter_map(metric).collect())
 }
 
 /// Sets the keys `0..keys`.

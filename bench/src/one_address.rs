@@ -54,8 +54,8 @@ pub fn compare(programs: &[&Path], rounds: u32) -> Result<(), BenchError> {
                 outcomes.push(group.measure(event)?);
             }
             let pauses: Vec<f64> = outcomes.iter().map(|outcome| outcome.pause_ms as f64).collect();
-            let all = |figure: fn(&Outcome) -> u64| {
-                outcomes.iter().map(|outcome| figure(outcome).to_string()).collect::<Vec<_>>().join(" ")
+            let all = |metric: fn(&Outcome) -> u64| {
+                outcomes.iter().map(|outcome| metric(outcome).to_string()).collect::<Vec<_>>().join(" ")
             };
             let median = table::number(stats::median(&pauses), 0);
             rows.push(vec![

@@ -2,7 +2,7 @@
 
 use crate::clock::{Stopwatch, sleep_ms};
 use crate::error::BenchError;
-use crate::figures::Figure;
+use crate::metrics::Metric;
 use crate::memory;
 use crate::server::{Server, Setup};
 use std::path::Path;
@@ -20,8 +20,8 @@ enum Source {
 const SOURCES: [(Source, &str); 3] =
     [(Source::Rdb, "RDB file"), (Source::Aof, "AOF of commands"), (Source::Master, "full sync")];
 
-pub fn measure(programs: &[&Path], keys: u64, rounds: u32) -> Result<Vec<Figure>, BenchError> {
-    let mut figures = Vec::new();
+pub fn measure(programs: &[&Path], keys: u64, rounds: u32) -> Result<Vec<Metric>, BenchError> {
+    let mut metrics = Vec::new();
     for (source, name) in SOURCES {
         let mut servers =
             programs.iter().map(|program| filled(program, source, keys)).collect::<Result<Vec<_>, _>>()?;
@@ -34,15 +34,15 @@ pub fn measure(programs: &[&Path], keys: u64, rounds: u32) -> Result<Vec<Figure>
             eprint!(".");
         }
         let group = format!("Loading {keys} keys, s");
-        figures.extend(
+        metrics.extend(
             servers
                 .iter()
                 .zip(&seconds)
-                .filter_map(|(server, runs)| Figure::of(&group, name, &server.name, runs)),
+                .filter_map(|(server, runs)| Metric::of(&group, name, &server.name, runs)),
         );
     }
     eprintln!();
-    Ok(figures)
+    Ok(metrics)
 }
 
 fn setup(arguments: &str) -> Setup {

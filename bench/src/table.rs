@@ -1,6 +1,6 @@
 //! Prints tables of numbers.
 
-use crate::figures::Figure;
+use crate::metrics::Metric;
 
 /// Prints a table. The first column is aligned to the left, the others to the right.
 pub fn print(head: &[String], rows: &[Vec<String>]) {
@@ -19,11 +19,11 @@ pub fn print(head: &[String], rows: &[Vec<String>]) {
 }
 
 /// Prints a table for each group. Requires: the figures of a group follow each other.
-pub fn print_figures(figures: &[Figure]) {
-    for group in figures.chunk_by(|a, b| a.group == b.group) {
-        let row = |figure: &Figure| {
-            let numbers = [figure.median, figure.min, figure.max].map(|value| number(Some(value), 2));
-            [figure.name.clone(), figure.server.clone()].into_iter().chain(numbers).collect()
+pub fn print_metrics(metrics: &[Metric]) {
+    for group in metrics.chunk_by(|a, b| a.group == b.group) {
+        let row = |metric: &Metric| {
+            let numbers = [metric.median, metric.min, metric.max].map(|value| number(Some(value), 2));
+            [metric.name.clone(), metric.server.clone()].into_iter().chain(numbers).collect()
         };
         println!("\n{}", group[0].group);
         print(

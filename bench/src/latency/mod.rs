@@ -5,7 +5,7 @@ mod load;
 use crate::clock::sleep_ms;
 use crate::cluster::{self, wait};
 use crate::error::BenchError;
-use crate::figures::Figure;
+use crate::metrics::Metric;
 use crate::server::{Server, Setup};
 use crate::speed;
 use hdrhistogram::Histogram;
@@ -41,14 +41,14 @@ pub struct Options<'a> {
     pub only: &'a [String],
 }
 
-pub fn measure(programs: &[&Path], options: &Options<'_>) -> Result<Vec<Figure>, BenchError> {
+pub fn measure(programs: &[&Path], options: &Options<'_>) -> Result<Vec<Metric>, BenchError> {
     // Without a third core, the second one of the server is that of the clients.
     let two = if Path::new("/sys/devices/system/cpu/cpu2").exists() {
         &["taskset", "-c", "0,2"]
     } else {
         &["taskset", "-c", "0,1"]
     };
-    let mut figures = Vec::new();
+    let mut metrics = Vec::new();
     for (cores, wrapper) in [("one core", &[][..]), ("two cores", two)] {
         for case in &CASES {
             let name = format!("{}, {cores}", case.name);
@@ -56,11 +56,11 @@ pub fn measure(programs: &[&Path], options: &Options<'_>) -> Result<Vec<Figure>,
                 let start =
                     |program: &&Path| filled(program, Setup { wrapper, ..Setup::with(case.settings) });
                 let servers: Vec<Server> = programs.iter().map(start).collect::<Result<_, _>>()?;
-                figures.extend(compare(&servers, &name, case.rewrites, options)?);
+                metrics.extend(compare(&servers, &name, case.rewrites, options)?);
             }
         }
     }
-    Ok(figures)
+    Ok(metrics)
 }
 
 /// Returns a master with all slots, which is stopped.
@@ -81,13 +81,13 @@ fn compare(
     name: &str,
     rewrites: bool,
     options: &Options<'_>,
-) -> Result<Vec<Figure>, BenchError> {
+) -> Result<Vec<Metric>, BenchError> {
     // All servers get this load, so that they have similar keys afterwards.
     let rate_of = |server| alone(server, options, 0, |clients| clients.greatest_rate(RUN_MS / 2));
     let rates: Vec<u64> = servers.iter().map(rate_of).collect::<Result<_, _>>()?;
     let greatest = rates[options.base..].iter().copied().max().unwrap_or(0);
     eprintln!("{name}: the fastest stock server answers {greatest} requests per second");
-    let mut figures = Vec::new();
+    let mut metrics = Vec::new();
     for percent in LOAD_PERCENTS {
         let mut runs = vec![Vec::new(); servers.len()];
         for round in 0..options.rounds as usize {
@@ -102,7 +102,7 @@ fn compare(
             for (server, runs) in servers.iter().zip(&runs) {
                 let values =
                     Vec::from_iter(runs.iter().map(|run| run.value_at_percentile(percentile) as f64));
-                figures.extend(Figure::of(
+                metrics.extend(Metric::of(
                     &group,
                     &format!("{percentile}th percentile"),
                     &server.name,
@@ -111,7 +111,7 @@ fn compare(
             }
         }
     }
-    Ok(figures)
+    Ok(metrics)
 }
 
 /// Lets a stopped server run during `work`. The periodic work of the other servers would add to its waits.

@@ -5,7 +5,7 @@ mod probe;
 
 use crate::clock::{Stopwatch, sleep_ms};
 use crate::error::BenchError;
-use crate::figures::Figure;
+use crate::metrics::Metric;
 use crate::{memory, proc, table};
 use pair::{MOVING_SLOTS, Pair};
 use probe::{Probe, Waits};
@@ -119,7 +119,7 @@ pub fn compare(
     rounds: u32,
 ) -> Result<(), BenchError> {
     let counts = keys.map_or(KEYS.to_vec(), |count| vec![count]);
-    let mut figures = Vec::new();
+    let mut metrics = Vec::new();
     for data in counts.into_iter().map(Data::Keys).chain([Data::LargeString, Data::LargeHash]) {
         let (all, rounds) = data.measurements(rounds);
         let is_wanted = |name: &str| {
@@ -128,17 +128,17 @@ pub fn compare(
         let wanted: Vec<Measurement> = all.iter().filter(|row| is_wanted(row.0)).map(|row| row.1).collect();
         for program in programs.iter().filter(|_| !wanted.is_empty()) {
             match measure(program, data, &wanted, rounds) {
-                Ok(new) => figures.extend(new),
+                Ok(new) => metrics.extend(new),
                 // The other servers still get their figures.
                 Err(error) => println!("{}, {}: {error}", program.display(), data.name()),
             }
         }
     }
-    if figures.is_empty() {
+    if metrics.is_empty() {
         return Err(BenchError::Failed("no migration was measured".to_owned()));
     }
-    figures.sort_by_key(|figure| GROUPS.iter().position(|&group| group == figure.group));
-    table::print_figures(&figures);
+    metrics.sort_by_key(|metric| GROUPS.iter().position(|&group| group == metric.group));
+    table::print_metrics(&metrics);
     Ok(())
 }
 
@@ -148,7 +148,7 @@ fn measure(
     data: Data,
     wanted: &[Measurement],
     rounds: u32,
-) -> Result<Vec<Figure>, BenchError> {
+) -> Result<Vec<Metric>, BenchError> {
     let (mut pair, watch) = (Pair::start(program)?, Stopwatch::start());
     data.write(&pair)?;
     let mut results = Results::new();
@@ -159,11 +159,11 @@ fn measure(
         }
     }
     eprintln!("{}, {}: measured in {} s", pair.source().name, data.name(), watch.elapsed_ms() / 1000);
-    let figure = |group: &str| {
+    let metric = |group: &str| {
         let runs: Vec<f64> = results.iter().filter(|row| row.0 == group).map(|row| row.1).collect();
-        Figure::of(group, &data.name(), &pair.source().name, &runs)
+        Metric::of(group, &data.name(), &pair.source().name, &runs)
     };
-    Ok(GROUPS.into_iter().filter_map(figure).collect())
+    Ok(GROUPS.into_iter().filter_map(metric).collect())
 }
 
 /// Measures without clients, whose commands would count.

@@ -15,8 +15,8 @@ pub(super) fn measure(python: &Path, file: &Path, rounds: u32) -> Result<Engine,
         .output()
         .map_err(BenchError::io(format!("starting {}", python.display())))?;
     let text = String::from_utf8_lossy(&output.stdout);
-    let figures: Vec<f64> = text.split_whitespace().filter_map(|word| word.parse().ok()).collect();
-    match figures.split_first() {
+    let metrics: Vec<f64> = text.split_whitespace().filter_map(|word| word.parse().ok()).collect();
+    match metrics.split_first() {
         Some((&build_seconds, points)) if points.len() == 2 * WIDTHS.len() => Ok(Engine {
             name: "hnswlib".to_owned(),
             build_seconds,

@@ -2,7 +2,7 @@
 //!
 //! Start with [`Executor::execute`]. Each IO thread has an [`Executor`], which takes an [`Invocation`], runs it against
 //! the server state captured in a [`Batch`], and returns an [`Outcome`]. [`Loader`] loads the AOF or RDB file at
-//! startup, and [`Figures`] holds the metrics behind INFO and Prometheus. Call [`register`] before using any of them.
+//! startup, and [`Metrics`] holds the metrics behind INFO and Prometheus. Call [`register`] before using any of them.
 //!
 //! Handlers are in the `types`, `keys`, `clients`, `scripting`, `search` and `admin` modules. Each file ends with a
 //! table that declares its commands; see `common::row`.
@@ -17,7 +17,7 @@ mod types;
 mod keys;
 mod search;
 mod clients;
-mod figures;
+mod metrics;
 mod admin;
 
 pub use admin::introspection::all_docs;
@@ -29,9 +29,9 @@ pub use exec::rights::{WrongPassword, check_password, check_permission_now};
 pub use exec::usage::CommandSizes;
 pub use exec::writes::{WriteRefusal, check_now as check_writes};
 pub use exec::{Batch, ServerConditions, Executor, Invocation, Outcome, Replies, SpecialAccess};
-pub use figures::Figures;
-pub use figures::declare::{Figure, Group, InfoExposure, PrometheusExposure, MetricKind, Value, View};
-pub use figures::values::Total;
+pub use metrics::Metrics;
+pub use metrics::declare::{Metric, Group, InfoExposure, PrometheusExposure, MetricKind, Value, View};
+pub use metrics::values::Total;
 
 use crate::common::type_commands::TypeCommands;
 use crate::exec::handlers::CommandSpec;

@@ -41,7 +41,7 @@ struct History {
 
 /// Defragmentation metrics for INFO.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct DefragFigures {
+pub struct DefragMetrics {
     /// The share of a core that the running pass may use. 0 if there is none.
     pub cpu_percent: u32,
     pub tally: DefragCounts,
@@ -129,10 +129,10 @@ impl Defrag {
         }
     }
 
-    pub fn figures(&self) -> DefragFigures {
+    pub fn metrics(&self) -> DefragMetrics {
         let history = self.history.lock();
         let current = history.running_since.map_or(Duration::ZERO, |since| since.elapsed());
-        DefragFigures {
+        DefragMetrics {
             cpu_percent: self.cpu_percent(),
             tally: history.tally,
             current,

@@ -4,7 +4,7 @@ use crate::access::{self, AccessError};
 use crate::gzip::Encoding;
 use crate::message::{Request, Response, json, text};
 use crate::prometheus;
-use commands::Figures;
+use commands::Metrics;
 use hyper::StatusCode;
 use node::Server;
 use std::sync::Arc;
@@ -20,14 +20,14 @@ pub(crate) async fn prometheus(server: &Arc<Server>, request: &Request) -> Resul
         access::check_host(&server.settings(), request)?;
     }
     let encoding = Encoding::accepted_by(request);
-    let view = move |figures: &Figures| {
-        encoding.respond(prometheus::CONTENT_TYPE, prometheus::text_of(figures).into())
+    let view = move |metrics: &Metrics| {
+        encoding.respond(prometheus::CONTENT_TYPE, prometheus::text_of(metrics).into())
     };
     Ok(show(server, view).await)
 }
 
 /// Answers `/figures`. It shows more than `/metrics`, such as paths, so it always needs a user who may run INFO.
-pub(crate) async fn figures(server: &Arc<Server>, request: &Request) -> Result<Response, AccessError> {
+pub(crate) async fn metrics(server: &Arc<Server>, request: &Request) -> Result<Response, AccessError> {
     let wants_login = server.settings().http_metrics_login || request.headers.contains_key("authorization");
     let user = match access::anonymous(&server.acl).filter(|_| !wants_login) {
         Some(user) => user,
@@ -37,18 +37,18 @@ pub(crate) async fn figures(server: &Arc<Server>, request: &Request) -> Result<R
         access::check_host(&server.settings(), request)?;
     }
     access::check(server, request, &user, &["INFO"])?;
-    Ok(show(server, |figures| json(StatusCode::OK, figures)).await)
+    Ok(show(server, |metrics| json(StatusCode::OK, metrics)).await)
 }
 
 /// Collects and formats the metrics on a blocking thread, one request at a time. The cluster and Sentinel state
 /// machines are locked while their files are synced, and probes must not wait for that.
-async fn show(server: &Arc<Server>, view: impl FnOnce(&Figures) -> Response + Send + 'static) -> Response {
+async fn show(server: &Arc<Server>, view: impl FnOnce(&Metrics) -> Response + Send + 'static) -> Response {
     static TURN: Mutex<()> = Mutex::const_new(());
     let turn = TURN.lock().await;
     let server = server.clone();
     let shown = tokio::task::spawn_blocking(move || {
         let _turn = turn;
-        view(&Figures::of(&server))
+        view(&Metrics::of(&server))
     });
     shown.await.unwrap_or_else(|error| text(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()))
 }

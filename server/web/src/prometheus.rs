@@ -3,7 +3,7 @@
 //! Existing Prometheus crates choose metric names and suffixes themselves, so they cannot reproduce redis_exporter's
 //! names.
 
-use commands::{Figure, Group, PrometheusExposure, MetricKind, Total, Value, View};
+use commands::{Metric, Group, PrometheusExposure, MetricKind, Total, Value, View};
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::fmt::{Display, Write};
@@ -21,9 +21,9 @@ pub const OMITTED_METRIC: (&str, &str) = (
 const LABEL_BYTES_MAX: usize = 256;
 
 /// Renders a group of metrics.
-pub(crate) fn text_of(figures: &impl Group) -> String {
+pub(crate) fn text_of(metrics: &impl Group) -> String {
     let mut writer = PrometheusWriter::default();
-    figures.show(&mut writer);
+    metrics.show(&mut writer);
     let (name, help) = OMITTED_METRIC;
     let omitted = writer.omitted;
     writer.family(name.into(), MetricKind::Gauge, help).sample("", "", omitted);
@@ -188,12 +188,12 @@ fn shortened(text: &str) -> Cow<'_, str> {
 }
 
 impl View for PrometheusWriter {
-    fn wants(&self, _: &Figure) -> bool {
+    fn wants(&self, _: &Metric) -> bool {
         true
     }
 
-    fn limit(&mut self, figure: &Figure, len: usize) -> usize {
-        let shown = if figure.role.is_unbounded { len.min(ELEMENTS_MAX) } else { len };
+    fn limit(&mut self, metric: &Metric, len: usize) -> usize {
+        let shown = if metric.role.is_unbounded { len.min(ELEMENTS_MAX) } else { len };
         self.omitted += len - shown;
         shown
     }
@@ -202,10 +202,10 @@ impl View for PrometheusWriter {
         self.groups.push(OpenGroup { outer_labels_len: self.labels.len(), is_duplicate: None });
     }
 
-    fn figure(&mut self, figure: &'static Figure, value: Value<'_>) {
-        match figure.role.prometheus {
+    fn metric(&mut self, metric: &'static Metric, value: Value<'_>) {
+        match metric.role.prometheus {
             PrometheusExposure::Metric { name, kind, divisor } => {
-                self.add_metric((name, kind, divisor), figure.help, value)
+                self.add_metric((name, kind, divisor), metric.help, value)
             }
             PrometheusExposure::Label(name) => self.add_label(name, value),
             PrometheusExposure::Absent => {}

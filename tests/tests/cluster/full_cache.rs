@@ -103,22 +103,22 @@ fn keys_keep_their_idle_times_and_frequencies() {
     let keys = ["{06S}small", "{06S}large", "{06S}hash"];
     first.ok(&["MSET", keys[0], "1", keys[1], &"v".repeat(1_000_000)]);
     first.call(&["HSET", keys[2], "field", "1"]);
-    for (source, target, policy, figure, kept) in [
+    for (source, target, policy, metric, kept) in [
         (first, second, "allkeys-lru", "IDLETIME", 5000..6000),
         (second, first, "volatile-lfu", "FREQ", 200..201),
     ] {
         [source, target].iter().for_each(|node| node.ok(&["CONFIG", "SET", "maxmemory-policy", policy]));
         for key in keys {
             let (dump, number) = (source.call(&["DUMP", key]), kept.start.to_string());
-            let mut restore = ["RESTORE", key, "0", "", "REPLACE", figure, &number].map(str::as_bytes);
+            let mut restore = ["RESTORE", key, "0", "", "REPLACE", metric, &number].map(str::as_bytes);
             restore[3] = dump.bytes().unwrap();
             source.ok(&restore);
         }
         move_slots(source, target, "success");
         for key in keys {
             assert!(
-                kept.contains(&target.call(&["OBJECT", figure, key]).as_i64().unwrap()),
-                "{figure} {key}"
+                kept.contains(&target.call(&["OBJECT", metric, key]).as_i64().unwrap()),
+                "{metric} {key}"
             );
         }
     }

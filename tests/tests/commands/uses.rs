@@ -30,7 +30,7 @@ fn start(kind: Kind, (policy, _): Policy) -> Server {
 }
 
 /// Rounds an idle time, which grows by itself.
-fn figure(reply: &Value, policy: Policy) -> Option<i64> {
+fn metric(reply: &Value, policy: Policy) -> Option<i64> {
     reply.as_i64().map(|number| if policy == LFU { number } else { number / BEFORE * BEFORE })
 }
 
@@ -102,10 +102,10 @@ fn walk(kind: Kind, policy: Policy, no_touch: &str) -> BTreeMap<Vec<String>, Str
         ));
         let replies: Vec<_> = lines.iter().map(|_| client.receive()).collect();
         let replies = replies.last()?.items();
-        let (reply, figures) = replies[replies.len().checked_sub(keys.len() + 1)?..].split_first()?;
-        let figures = Vec::from_iter(keys.iter().zip(figures.iter().map(|reply| figure(reply, policy))));
-        let figures = format!("{figures:?}");
-        (reply.to_string() != "-ERR syntax error").then_some((variant, figures))
+        let (reply, metrics) = replies[replies.len().checked_sub(keys.len() + 1)?..].split_first()?;
+        let metrics = Vec::from_iter(keys.iter().zip(metrics.iter().map(|reply| metric(reply, policy))));
+        let metrics = format!("{metrics:?}");
+        (reply.to_string() != "-ERR syntax error").then_some((variant, metrics))
     };
     variants().into_iter().filter_map(run).collect()
 }
@@ -122,13 +122,13 @@ fn each_command_uses_its_keys_as_in_stock() {
         [(LFU, "OFF", &forks[..]), (LFU, "ON", &forks), (LRU, "OFF", &forks), (LRM, "OFF", &forks[..1])]
     {
         let stock: Vec<_> = forks.iter().map(|&kind| walk(kind, policy, no_touch)).collect();
-        assert!(stock.iter().all(|figures| figures.len() > 1000));
+        assert!(stock.iter().all(|metrics| metrics.len() > 1000));
         for (variant, found) in walk(Kind::Balas, policy, no_touch) {
             // Redis 8.8 forgets these changes, so it would evict a sorted set that has just been changed.
             if policy == LRM && variant[0].starts_with("ZREMRANGEBY") {
                 continue;
             }
-            let expected: Vec<_> = stock.iter().filter_map(|figures| figures.get(&variant)).collect();
+            let expected: Vec<_> = stock.iter().filter_map(|metrics| metrics.get(&variant)).collect();
             if !expected.is_empty() && !expected.contains(&&found) {
                 differences.push(format!(
                     "{}, NO-TOUCH {no_touch}: {variant:?}: {found}, not {}",
@@ -154,9 +154,9 @@ fn idle_times_and_frequencies_stay_with_their_keys() {
             server.ok(&argv);
         }
         let check = |server: &Server, way: &str| {
-            let figures =
-                ["small", "large"].map(|key| figure(&server.call(&["OBJECT", policy.1, key]), policy));
-            assert_eq!(figures, [Some(BEFORE); 2], "{} after {way}", policy.1);
+            let metrics =
+                ["small", "large"].map(|key| metric(&server.call(&["OBJECT", policy.1, key]), policy));
+            assert_eq!(metrics, [Some(BEFORE); 2], "{} after {way}", policy.1);
         };
         ["SWAPDB 0 1", "DEBUG RELOAD", "SWAPDB 0 1", "SAVE"]
             .iter()

@@ -112,20 +112,20 @@ fn in_import_mode_only_writes_remove_expired_keys() {
 #[test]
 fn info_counts_subscribers_and_watched_keys() {
     let server = Server::start(Kind::Balas, &[]);
-    let figures =
+    let metrics =
         || ["pubsub_clients", "watching_clients", "total_watched_keys"].map(|name| server.info_number(name));
     let [mut first, mut second] = [server.client(), server.client()];
     for line in ["WATCH a b", "WATCH b", "HELLO 3", "SUBSCRIBE x", "PSUBSCRIBE y"] {
         first.call_line(line);
     }
     second.ok(&["WATCH", "b", "c"]);
-    assert_eq!(figures(), [1, 2, 3]);
+    assert_eq!(metrics(), [1, 2, 3]);
     for line in ["MULTI", "EXEC", "SSUBSCRIBE x"] {
         second.call_line(line);
     }
-    assert_eq!(figures(), [2, 1, 2]);
+    assert_eq!(metrics(), [2, 1, 2]);
     drop((first, second));
-    wait_until("nothing is left", SOON, || figures() == [0; 3]);
+    wait_until("nothing is left", SOON, || metrics() == [0; 3]);
     assert_eq!(server.info("paused_reason"), "none");
     server.ok(&["CLIENT", "PAUSE", "100000", "WRITE"]);
     assert_eq!([server.info("paused_reason"), server.info("paused_actions")], ["client_pause", "write"]);

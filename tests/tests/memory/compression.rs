@@ -268,7 +268,7 @@ fn the_check_names_a_replica_that_needs_the_plain_size() {
 
 #[test]
 fn balas_memory_estimates_the_saving() {
-    let figure = |source: &str, name: &str| {
+    let metric = |source: &str, name: &str| {
         let (code, output) = balas(&["memory", source, "--json"]);
         assert_eq!(code, Some(0), "{output}");
         serde_json::from_str::<serde_json::Value>(&output).unwrap()["compression"][name].as_i64().unwrap()
@@ -281,7 +281,7 @@ fn balas_memory_estimates_the_saving() {
         let (frequency, hits) =
             (server.ask(&["OBJECT", "FREQ", &key(0)]), server.info_number("keyspace_hits"));
         let estimates = [server.address(), server.dir.file("dump.rdb")]
-            .map(|source| figure(&source, "possible_saving_bytes"));
+            .map(|source| metric(&source, "possible_saving_bytes"));
         assert!(estimates.iter().all(|bytes| (300_000..400_000).contains(bytes)), "{estimates:?}");
         if kind == Kind::Balas {
             assert_eq!(server.info_number("keyspace_hits"), hits);
@@ -293,8 +293,8 @@ fn balas_memory_estimates_the_saving() {
             );
             server.ok(&["CONFIG", "SET", "value-compression", "yes"]);
             wait_until_compressed(&server, 100);
-            assert!(figure(&server.address(), "saved_bytes").abs_diff(estimates[0]) < 40_000);
-            assert_eq!(figure(&server.address(), "possible_saving_bytes"), 0);
+            assert!(metric(&server.address(), "saved_bytes").abs_diff(estimates[0]) < 40_000);
+            assert_eq!(metric(&server.address(), "possible_saving_bytes"), 0);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! One index for all shards.
 
-use super::{CREATE, figure, found, run};
+use super::{CREATE, metric, found, run};
 use balas_tests::cluster::{Cluster, start_migration};
 use balas_tests::load::Router;
 use balas_tests::server::{Kind, Server};
@@ -36,7 +36,7 @@ fn any_node_answers_for_all_shards() {
         wait_for_indexes(node, "idx");
         assert_eq!(found(&mut node.client(), "idx", "*"), ALL);
         assert_eq!(node.ask_line("FT.SEARCH idx * SORTBY n DESC LIMIT 1 1"), "3\ndoc:{b}\nn\n2");
-        assert_eq!(figure(&mut node.client(), "idx", "num_docs"), "3");
+        assert_eq!(metric(&mut node.client(), "idx", "num_docs"), "3");
     }
     let client = &mut cluster.nodes[0].client();
     run(client, "MULTI\n FT.SEARCH idx *");
@@ -187,7 +187,7 @@ fn searches_and_cursors_continue_while_fields_are_added() {
         });
         while !changes.is_finished() {
             assert_eq!(found(client, "idx", "@n:[1 3]"), ALL);
-            assert_eq!(figure(client, "idx", "num_docs"), "3");
+            assert_eq!(metric(client, "idx", "num_docs"), "3");
             let rows = client.call_line("FT.AGGREGATE idx * LOAD * SORTBY 1 @n WITHCURSOR").to_string();
             assert_eq!(rows.replace('\n', " "), "3 n 1 n 2 n 3 0");
         }

@@ -1,6 +1,6 @@
 //! The FT commands on one node.
 
-use super::{CREATE, figure, found, run, start};
+use super::{CREATE, metric, found, run, start};
 use balas_tests::resp::Client;
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
@@ -14,7 +14,7 @@ fn an_index_is_created_altered_named_and_dropped() {
     run(client, CREATE);
     assert_eq!(server.ask_line(CREATE), "-Index already exists");
     assert_eq!(found(client, "idx", "*"), "1 doc:1");
-    assert_eq!(figure(client, "idx", "hash_indexing_failures"), "1");
+    assert_eq!(metric(client, "idx", "hash_indexing_failures"), "1");
     assert_eq!(server.info("search_documents"), "1");
 
     run(client, "FT.ALTER idx SCHEMA ADD title TEXT\n FT.ALIASADD name idx");

@@ -1,6 +1,6 @@
 //! `balas copy-indexes`, with replies in the forms that Redis and Valkey document.
 
-use super::{figure, run};
+use super::{metric, run};
 use balas_tests::output::{assert_output, text};
 use balas_tests::server::{Kind, Server};
 use std::io::{Read, Write};
@@ -85,7 +85,7 @@ fn assert_defined(server: &Server, name: &str, definition: &str) {
     let client = &mut server.client();
     run(client, &format!("FT.CREATE expected {definition}"));
     for part in ["index_options", "index_definition", "attributes", "stopwords_list"] {
-        assert_eq!(figure(client, name, part), figure(client, "expected", part));
+        assert_eq!(metric(client, name, part), metric(client, "expected", part));
     }
 }
 

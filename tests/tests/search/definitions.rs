@@ -1,6 +1,6 @@
 //! The order of changes in a cluster, TEMPORARY indexes, and FT.CONFIG.
 
-use super::{CREATE, figure, found, run, start};
+use super::{CREATE, metric, found, run, start};
 use balas_tests::cluster::Cluster;
 use balas_tests::resp::{encode, split_line};
 use balas_tests::server::{Kind, Server};
@@ -59,7 +59,7 @@ fn race_changes(rounds: usize) {
         assert_eq!(race(&cluster, "FT.SYNUPDATE idx g word#").len(), 3);
         assert_eq!(race(&cluster, "FT.ALIASADD alias idx").len(), 1);
         for node in &cluster.nodes {
-            let fields = figure(&mut node.client(), "alias", "attributes");
+            let fields = metric(&mut node.client(), "alias", "attributes");
             assert!(
                 [&format!("first{creator}"), "more0", "more1", "more2"]
                     .iter()
@@ -134,7 +134,7 @@ fn a_reused_node_does_not_change_the_indexes_of_its_new_cluster() {
             wait_until("the catalogs are equal", SOON, || {
                 reused.ask_line("FT._SHARD DIGEST") == cluster.nodes[0].ask_line("FT._SHARD DIGEST")
             });
-            assert!(figure(&mut cluster.nodes[0].client(), "idx", "attributes").contains("NUMERIC"));
+            assert!(metric(&mut cluster.nodes[0].client(), "idx", "attributes").contains("NUMERIC"));
             reused.restart();
         }
     }

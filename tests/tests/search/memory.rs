@@ -1,6 +1,6 @@
 //! The memory of indexes, and `maxmemory`.
 
-use super::{CREATE, figure, found, run, start};
+use super::{CREATE, metric, found, run, start};
 use balas_tests::cluster::Cluster;
 use balas_tests::resp::Client;
 use balas_tests::server::{Kind, Server};
@@ -133,7 +133,7 @@ fn an_index_counts_for_maxmemory_and_loses_evicted_keys() {
     for n in 0..1000 {
         client.call(&["HSET", &format!("doc:{n}"), "tag", &format!("{n:0>1000}")]);
     }
-    assert_eq!(figure(&mut client, "idx", "index_name"), "idx");
+    assert_eq!(metric(&mut client, "idx", "index_name"), "idx");
     assert!(found(&mut client, "idx", "*").starts_with("1000 "));
     assert!(server.info_number("search_used_memory_indexes") > 1_000_000);
     let limit = server.info_number("used_memory") - 1_000_000;

@@ -45,7 +45,7 @@ fn run(client: &mut Client, lines: &str) {
 }
 
 /// Returns a figure of FT.INFO.
-fn figure(client: &mut Client, index: &str, name: &str) -> String {
+fn metric(client: &mut Client, index: &str, name: &str) -> String {
     let reply = client.call(&["FT.INFO", index]);
     let pair = reply.items().chunks(2).find(|pair| pair[0].to_string() == name);
     pair.map_or(String::new(), |pair| pair[1].to_string())

@@ -46,7 +46,7 @@ fn outline(list: &Value) -> String {
 }
 
 #[track_caller]
-fn figure(report: &Value, prefix: &str, field: &str) -> f64 {
+fn metric(report: &Value, prefix: &str, field: &str) -> f64 {
     let found = report["prefixes"].as_array().unwrap().iter().find(|item| item["name"] == prefix);
     found.and_then(|item| item[field].as_f64()).unwrap_or_else(|| panic!("no {prefix} in {report}"))
 }
@@ -65,7 +65,7 @@ fn a_sample_is_fair_with_hash_tags() {
         assert_eq!(found["certain_bytes"].is_null(), kind != Kind::Balas);
         for (name, _) in prefixes {
             let each = node.call(&["MEMORY", "USAGE", &format!("{name}:5000")]).as_i64().unwrap() as f64;
-            let ratio = figure(&found, &format!("{name}:*"), "bytes") / (8000.0 * each);
+            let ratio = metric(&found, &format!("{name}:*"), "bytes") / (8000.0 * each);
             assert!((0.9..1.1).contains(&ratio), "{kind:?} {name}: {ratio}");
         }
     }
@@ -79,7 +79,7 @@ fn giant_keys_are_found_or_their_memory_is_named_as_unexplained() {
         let bytes = server.call(&["MEMORY", "USAGE", "giant"]).as_i64().unwrap() as f64;
         let sample = report(&server.address(), &["--samples", "1000"]);
         if kind == Kind::Balas || sample["largest_keys"][0]["name"] == "giant" {
-            assert_eq!(figure(&sample, "giant", "bytes"), bytes);
+            assert_eq!(metric(&sample, "giant", "bytes"), bytes);
         } else {
             assert!(sample["balance"]["unexplained_bytes"].as_u64() > Some(7_000_000), "{sample}");
         }
@@ -151,7 +151,7 @@ fn a_sentinel_a_dump_and_a_backup_give_the_same_keys() {
         let found = report(source, &[]);
         assert_eq!(outline(&found["types"]), "hash=1 list=1 string=1");
         assert_eq!(outline(&found["databases"]), "0=2 3=1");
-        assert_eq!(figure(&found, "a:*", "keys_without_expiry"), 1.0);
+        assert_eq!(metric(&found, "a:*", "keys_without_expiry"), 1.0);
         assert_output(balas(&["memory", source]), 0, r"\x1b[2J");
     }
     assert_eq!(outline(&report(&format!("redis://{}/3", master.address()), &[])["databases"]), "3=1");

@@ -153,12 +153,12 @@ fn slot_stats(master: &mut Member, slots: &[u16], metric: &str) -> Result<Option
         let [slot, metrics] = entry.items() else { return None };
         Some((slot.integer()?, Info::from_pairs(metrics).number(metric)?))
     };
-    let Some(figures) = reply.items().iter().map(parse).collect::<Option<BTreeMap<i64, u64>>>() else {
+    let Some(metrics) = reply.items().iter().map(parse).collect::<Option<BTreeMap<i64, u64>>>() else {
         return Ok(None);
     };
-    let figures: Option<Vec<u64>> =
-        slots.iter().map(|&slot| figures.get(&i64::from(slot)).copied()).collect();
-    figures
+    let metrics: Option<Vec<u64>> =
+        slots.iter().map(|&slot| metrics.get(&i64::from(slot)).copied()).collect();
+    metrics
         .map(Some)
         .ok_or_else(|| Error::not_ready(&master.node.address, "lost slots during the measurement"))
 }

@@ -52,7 +52,7 @@ impl Events {
                 && run_id.is_some()
                 && before.as_ref().is_none_or(|before| before.run_id.is_none())
             {
-                let age_ms = sample.figures.uptime_s.map(|seconds| seconds.saturating_mul(1000));
+                let age_ms = sample.metrics.uptime_s.map(|seconds| seconds.saturating_mul(1000));
                 starts.extend(age_ms.map(|age_ms| (Reverse(age_ms), node.address.clone())));
                 let was_replica = before.as_ref().is_some_and(|before| before.node.role == Role::Replica);
                 if let Some((age_ms, change)) = last_failover(sample).filter(|_| !was_replica) {

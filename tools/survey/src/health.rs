@@ -3,7 +3,7 @@
 use super::in_sync::{InSync, InSyncStatus};
 use super::layout::sentinel::SentinelGroup;
 use super::layout::{Layout, Member};
-use super::overview::{Figures, Kind, Node, Overview, Role, Shard, State, Totals};
+use super::overview::{Metrics, Kind, Node, Overview, Role, Shard, State, Totals};
 use super::probe::{SAME_POLL_MS, Sample};
 use super::rates::hit_rate;
 use super::target::Targets;
@@ -38,7 +38,7 @@ fn shard(found: &Shard<Member>, targets: &Targets, now_ms: u64) -> Shard {
             && member.role == Role::Replica
             && replica.info.text("master_replid") == master.info.text("master_replid")
         {
-            node.figures.lag_bytes = lag_bytes(replica, master);
+            node.metrics.lag_bytes = lag_bytes(replica, master);
         }
         node
     };
@@ -90,7 +90,7 @@ fn node(member: &Member, targets: &Targets, now_ms: u64) -> Node {
         (None, Some(sample)) => state_of(&sample.info, member.has_failed),
     };
     let reported =
-        Figures { lag_bytes: member.report.and_then(|report| report.lag_bytes), ..Figures::default() };
+        Metrics { lag_bytes: member.report.and_then(|report| report.lag_bytes), ..Metrics::default() };
     Node {
         id: member.id.clone(),
         address: member.address.to_string(),
@@ -101,7 +101,7 @@ fn node(member: &Member, targets: &Targets, now_ms: u64) -> Node {
         is_up_for_others: member.is_up_for_others(targets),
         version: target.and_then(|target| target.last()?.info.program()),
         dashboard: sample.and_then(|sample| dashboard_url(&member.address, &sample.dashboard)),
-        figures: sample.map_or(reported, |sample| sample.figures.clone()),
+        metrics: sample.map_or(reported, |sample| sample.metrics.clone()),
         in_sync: sample.map(|sample| InSync::of(&sample.info)).filter(InSync::is_used),
     }
 }
@@ -137,28 +137,28 @@ fn dashboard_url(address: &Address, section: &Info) -> Option<String> {
 }
 
 fn totals(overview: &Overview) -> Totals {
-    let all = || overview.servers().map(|node| &node.figures);
-    let masters = || overview.servers().filter(|node| node.role == Role::Master).map(|node| &node.figures);
+    let all = || overview.servers().map(|node| &node.metrics);
+    let masters = || overview.servers().filter(|node| node.role == Role::Master).map(|node| &node.metrics);
     let replicas = overview.servers().filter(|node| node.role == Role::Replica);
-    let rate = |of: fn(&Figures) -> Option<f64>| all().filter_map(of).fold(0.0, |sum, rate| sum + rate);
+    let rate = |of: fn(&Metrics) -> Option<f64>| all().filter_map(of).fold(0.0, |sum, rate| sum + rate);
     let has_data = |shard: &&Shard| overview.kind != Kind::Cluster || !shard.slots.is_empty();
-    let lacks_keys = |shard: &Shard| shard.nodes.first().is_some_and(|master| master.figures.keys.is_none());
+    let lacks_keys = |shard: &Shard| shard.nodes.first().is_some_and(|master| master.metrics.keys.is_none());
     Totals {
         is_partial: overview.shards.iter().filter(has_data).any(lacks_keys),
-        keys: masters().filter_map(|figures| figures.keys).fold(0, u64::saturating_add),
-        memory_bytes: masters().filter_map(|figures| figures.memory_bytes).fold(0, u64::saturating_add),
-        clients: all().filter_map(|figures| figures.clients).fold(0, u64::saturating_add),
-        ops_per_s: rate(|figures| figures.ops_per_s),
-        replica_ops_per_s: replicas.filter_map(|node| node.figures.ops_per_s).reduce(|sum, rate| sum + rate),
-        hit_rate: hit_rate(rate(|figures| figures.hits_per_s), rate(|figures| figures.misses_per_s)),
-        net_in_bytes_per_s: rate(|figures| figures.net_in_bytes_per_s),
-        net_out_bytes_per_s: rate(|figures| figures.net_out_bytes_per_s),
-        errors_per_s: rate(|figures| figures.errors_per_s),
-        evictions_per_s: rate(|figures| figures.evictions_per_s),
-        memory_share: masters().filter_map(Figures::memory_share).reduce(f64::max),
-        cpu: all().filter_map(|figures| figures.cpu).reduce(f64::max),
-        lag_bytes: all().filter_map(|figures| figures.lag_bytes).max(),
-        p99_us: all().filter_map(|figures| figures.p99_us).max(),
+        keys: masters().filter_map(|metrics| metrics.keys).fold(0, u64::saturating_add),
+        memory_bytes: masters().filter_map(|metrics| metrics.memory_bytes).fold(0, u64::saturating_add),
+        clients: all().filter_map(|metrics| metrics.clients).fold(0, u64::saturating_add),
+        ops_per_s: rate(|metrics| metrics.ops_per_s),
+        replica_ops_per_s: replicas.filter_map(|node| node.metrics.ops_per_s).reduce(|sum, rate| sum + rate),
+        hit_rate: hit_rate(rate(|metrics| metrics.hits_per_s), rate(|metrics| metrics.misses_per_s)),
+        net_in_bytes_per_s: rate(|metrics| metrics.net_in_bytes_per_s),
+        net_out_bytes_per_s: rate(|metrics| metrics.net_out_bytes_per_s),
+        errors_per_s: rate(|metrics| metrics.errors_per_s),
+        evictions_per_s: rate(|metrics| metrics.evictions_per_s),
+        memory_share: masters().filter_map(Metrics::memory_share).reduce(f64::max),
+        cpu: all().filter_map(|metrics| metrics.cpu).reduce(f64::max),
+        lag_bytes: all().filter_map(|metrics| metrics.lag_bytes).max(),
+        p99_us: all().filter_map(|metrics| metrics.p99_us).max(),
     }
 }
 
@@ -178,7 +178,7 @@ mod tests {
     fn replicated_writes_do_not_count_toward_the_masters() {
         let node = |role, ops| Node {
             role,
-            figures: Figures { ops_per_s: Some(ops), ..Figures::default() },
+            metrics: Metrics { ops_per_s: Some(ops), ..Metrics::default() },
             ..Node::default()
         };
         let shard =

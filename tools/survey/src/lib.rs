@@ -77,7 +77,7 @@ pub use logins::Logins;
 pub use machines::is_loopback;
 pub use overview::Verdict;
 pub use overview::{
-    Event, Figures, Kind, Migration, Node, Overview, Problem, Role, Severity, Shard, State, Totals,
+    Event, Metrics, Kind, Migration, Node, Overview, Problem, Role, Severity, Shard, State, Totals,
 };
 pub use probe::Scope;
 pub use rates::{MONITORING_COMMANDS, REDIRECTS};

@@ -103,7 +103,7 @@ pub struct Node {
     pub version: Option<String>,
     /// The URL of its dashboard, if it has an HTTP port.
     pub dashboard: Option<String>,
-    pub figures: Figures,
+    pub metrics: Metrics,
     /// `None` if the node and its shard are asynchronous, as far as that is known.
     pub in_sync: Option<InSync>,
 }
@@ -168,7 +168,7 @@ impl State {
 /// A node's metrics. Each is `None` if unknown, as all are while the node is unreachable. Rates, the hit rate and p99
 /// cover the interval between the last two replies.
 #[derive(Clone, Default, PartialEq, Debug, Serialize)]
-pub struct Figures {
+pub struct Metrics {
     pub uptime_s: Option<u64>,
     pub memory_bytes: Option<u64>,
     /// `None` without a limit.
@@ -207,7 +207,7 @@ pub struct Figures {
     pub p99_us: Option<u64>,
 }
 
-impl Figures {
+impl Metrics {
     /// Returns the fraction of `maxmemory` in use.
     pub fn memory_share(&self) -> Option<f64> {
         Some(self.memory_bytes? as f64 / self.maxmemory_bytes? as f64)

@@ -5,7 +5,7 @@ use super::details::Request;
 use super::inspect::{Inspector, NodeDetails, UNREQUESTED_MS};
 use super::link::{DENIED_PAUSE_MS, Link, OptionalReply, Refusal, field};
 use super::needs::CommandCheck;
-use super::overview::{Figures, Kind};
+use super::overview::{Metrics, Kind};
 use super::rates::{CommandCounts, CommandUse, Counters, Histogram, History, RecentActivity};
 use super::sentinel::{SentinelCapabilities, SentinelAnswer};
 use crate::clock::Stopwatch;
@@ -58,7 +58,7 @@ pub struct Sample {
     pub kind: Kind,
     /// The node's INFO. If INFO is denied, this has only the mode and role.
     pub info: Info,
-    pub figures: Figures,
+    pub metrics: Metrics,
     pub recent: RecentActivity,
     /// `INFO dashboard`, which only Balas has.
     pub dashboard: Info,
@@ -255,7 +255,7 @@ impl Probe {
     /// Computes metrics for a one-shot survey, using the previous INFO for rates if there is one.
     fn measure(&mut self, sample: &mut Sample) {
         self.history.push(self.counters(&sample.info));
-        (sample.figures, sample.recent) = (self.history.figures(), self.history.recent());
+        (sample.metrics, sample.recent) = (self.history.metrics(), self.history.recent());
     }
 
     fn read_settings(&mut self, sample: &mut Sample, names: &[&'static str]) -> Result<(), ClientError> {
@@ -303,7 +303,7 @@ impl Probe {
             self.command_history.forget_if_older(sample.at_ms.saturating_sub(UNREQUESTED_MS));
         }
         self.history.push(counters);
-        (sample.figures, sample.recent) = (self.history.figures(), self.history.recent());
+        (sample.metrics, sample.recent) = (self.history.metrics(), self.history.recent());
         sample.commands = commands.map(|reply| reply.map(|_| self.command_history.commands()));
         Ok(sample)
     }

@@ -1,7 +1,7 @@
 //! Computes recent rates from a node's cumulative counters.
 
 use super::link::{count, field, pairs};
-use super::overview::Figures;
+use super::overview::Metrics;
 use client::{Info, Value, attribute, printable};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -206,11 +206,11 @@ impl History {
         }
     }
 
-    pub(crate) fn figures(&self) -> Figures {
-        let Some(Counters { info, .. }) = self.0.back() else { return Figures::default() };
+    pub(crate) fn metrics(&self) -> Metrics {
+        let Some(Counters { info, .. }) = self.0.back() else { return Metrics::default() };
         let memory_bytes = info.number("used_memory");
         let net_bytes_per_s = |name| decimal(info, name).map(|kib_per_s| kib_per_s * 1024.0);
-        let mut figures = Figures {
+        let mut metrics = Metrics {
             uptime_s: info.number("uptime_in_seconds"),
             memory_bytes,
             maxmemory_bytes: info.number("maxmemory").filter(|limit| *limit > 0),
@@ -228,12 +228,12 @@ impl History {
             ops_per_s: decimal(info, "instantaneous_ops_per_sec"),
             net_in_bytes_per_s: net_bytes_per_s("instantaneous_input_kbps"),
             net_out_bytes_per_s: net_bytes_per_s("instantaneous_output_kbps"),
-            ..Figures::default()
+            ..Metrics::default()
         };
         if let Some(interval) = self.interval() {
-            interval.set_rates(&mut figures);
+            interval.set_rates(&mut metrics);
         }
-        figures
+        metrics
     }
 
     pub(crate) fn commands(&self) -> BTreeMap<String, CommandUse> {
@@ -275,27 +275,27 @@ impl Interval<'_> {
         error_counts(&self.last.info).filter_map(increase).collect()
     }
 
-    fn set_rates(&self, figures: &mut Figures) {
+    fn set_rates(&self, metrics: &mut Metrics) {
         let per_s = |(code, count): (String, u64)| (code, count as f64 / self.seconds());
-        figures.errors_per_s_by_code = self.errors().into_iter().map(per_s).collect();
-        let errors_per_s = figures.errors_per_s_by_code.values().fold(0.0, |sum, rate| sum + rate);
-        figures.errors_per_s = self.last.info.number("total_error_replies").map(|_| errors_per_s);
-        figures.evictions_per_s = self.rate("evicted_keys");
-        figures.expirations_per_s = self.rate("expired_keys");
+        metrics.errors_per_s_by_code = self.errors().into_iter().map(per_s).collect();
+        let errors_per_s = metrics.errors_per_s_by_code.values().fold(0.0, |sum, rate| sum + rate);
+        metrics.errors_per_s = self.last.info.number("total_error_replies").map(|_| errors_per_s);
+        metrics.evictions_per_s = self.rate("evicted_keys");
+        metrics.expirations_per_s = self.rate("expired_keys");
         let own_per_s = (self.last.own_commands - self.first.own_commands) as f64 / self.seconds();
-        figures.ops_per_s = self.rate("total_commands_processed").map(|all| (all - own_per_s).max(0.0));
-        figures.hits_per_s = self.rate("keyspace_hits");
-        figures.misses_per_s = self.rate("keyspace_misses");
-        figures.hit_rate = hit_rate(figures.hits_per_s.unwrap_or(0.0), figures.misses_per_s.unwrap_or(0.0));
-        figures.net_in_bytes_per_s = self.rate("total_net_input_bytes");
-        figures.net_out_bytes_per_s = self.rate("total_net_output_bytes");
-        figures.cpu = self.rate("used_cpu_sys").zip(self.rate("used_cpu_user")).map(|(sys, user)| sys + user);
+        metrics.ops_per_s = self.rate("total_commands_processed").map(|all| (all - own_per_s).max(0.0));
+        metrics.hits_per_s = self.rate("keyspace_hits");
+        metrics.misses_per_s = self.rate("keyspace_misses");
+        metrics.hit_rate = hit_rate(metrics.hits_per_s.unwrap_or(0.0), metrics.misses_per_s.unwrap_or(0.0));
+        metrics.net_in_bytes_per_s = self.rate("total_net_input_bytes");
+        metrics.net_out_bytes_per_s = self.rate("total_net_output_bytes");
+        metrics.cpu = self.rate("used_cpu_sys").zip(self.rate("used_cpu_user")).map(|(sys, user)| sys + user);
         let mut all = Histogram::default();
         let names = self.last.latency.iter().flat_map(BTreeMap::keys);
         for name in names.filter(|name| !MONITORING_COMMANDS.contains(&name.as_str())) {
             all.add(&self.latency(name).unwrap_or_default());
         }
-        figures.p99_us = all.p99_us();
+        metrics.p99_us = all.p99_us();
     }
 
     fn latency(&self, name: &str) -> Option<Histogram> {
@@ -360,11 +360,11 @@ mod tests {
         let mut history = History::default();
         history.push(counters(0, "a", 0, &[]));
         history.push(counters(1000, "a", 502, &[(1024, 500)]));
-        assert_eq!((history.figures().ops_per_s, history.figures().p99_us), (Some(500.0), Some(1024)));
+        assert_eq!((history.metrics().ops_per_s, history.metrics().p99_us), (Some(500.0), Some(1024)));
         history.push(counters(3000, "a", 606, &[(2, 99), (1024, 501)]));
-        assert_eq!((history.figures().ops_per_s, history.figures().p99_us), (Some(50.0), Some(2)));
+        assert_eq!((history.metrics().ops_per_s, history.metrics().p99_us), (Some(50.0), Some(2)));
         history.push(counters(4000, "a", 608, &[(2, 99), (1024, 501)]));
-        assert_eq!((history.figures().ops_per_s, history.figures().p99_us), (Some(0.0), None));
+        assert_eq!((history.metrics().ops_per_s, history.metrics().p99_us), (Some(0.0), None));
     }
 
     #[test]
@@ -373,9 +373,9 @@ mod tests {
             let mut history = History::default();
             history.push(counters(0, "a", 100, &[]));
             history.push(counters(1000, run_id, commands, &[(8, 1)]));
-            assert_eq!((history.figures().ops_per_s, history.figures().p99_us), (None, None));
+            assert_eq!((history.metrics().ops_per_s, history.metrics().p99_us), (None, None));
             history.push(counters(2000, run_id, commands + 12, &[(8, 2)]));
-            assert_eq!((history.figures().ops_per_s, history.figures().p99_us), (Some(10.0), Some(8)));
+            assert_eq!((history.metrics().ops_per_s, history.metrics().p99_us), (Some(10.0), Some(8)));
         }
     }
 
@@ -395,7 +395,7 @@ mod tests {
             );
             let own_errors = [("NOPERM".to_owned(), own)].into();
             history.push(Counters { at_ms, info: Info::parse(&info), own_errors, ..Counters::default() });
-            (history.figures().errors_per_s, history.recent().errors.into_iter().collect::<Vec<_>>())
+            (history.metrics().errors_per_s, history.recent().errors.into_iter().collect::<Vec<_>>())
         };
         assert_eq!(push(0, 7, 0), (None, vec![]));
         assert_eq!(push(2000, 17, 3), (Some(5.0), vec![("OOM".to_owned(), 10)]));

@@ -107,7 +107,7 @@ impl App {
         for node in overview.nodes() {
             let mut trend = earlier.remove(&node.id).unwrap_or_else(|| vec![None; TREND_POLLS].into());
             trend.pop_front();
-            trend.push_back(node.figures.ops_per_s);
+            trend.push_back(node.metrics.ops_per_s);
             self.trends.insert(node.id.clone(), trend);
         }
         if self.totals.len() == CHART_POLLS {

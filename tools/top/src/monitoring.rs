@@ -4,10 +4,10 @@ use survey::{Overview, Part};
 
 pub(crate) fn hide(overview: &mut Overview) {
     for node in overview.shards.iter_mut().flat_map(|shard| &mut shard.nodes) {
-        node.figures.clients = node.figures.application_clients;
+        node.metrics.clients = node.metrics.application_clients;
     }
     overview.totals.clients =
-        overview.servers().filter_map(|node| node.figures.clients).fold(0, u64::saturating_add);
+        overview.servers().filter_map(|node| node.metrics.clients).fold(0, u64::saturating_add);
     hide_rows(overview.commands.as_mut(), |row| row.is_monitoring);
     hide_rows(overview.clients.as_mut(), |row| row.is_monitoring);
 }

@@ -343,7 +343,7 @@ mod tests {
     use super::*;
     use ratatui::crossterm::event::KeyCode;
     use survey::{
-        Event, Figures, InSync, InSyncStatus, Kind, Migration, Node, Role, Shard, SlotRange, State,
+        Event, Metrics, InSync, InSyncStatus, Kind, Migration, Node, Role, Shard, SlotRange, State,
     };
 
     /// A cluster with the longest IPv4 addresses, and a problem for each shard.
@@ -357,11 +357,11 @@ mod tests {
             address: format!("192.168.100.{}:{}", 100 + n, if role == Role::Master { 16379 } else { 16380 }),
             role,
             state,
-            figures: Figures {
+            metrics: Metrics {
                 ops_per_s: Some(1e3 * f64::from(n)),
                 p99_us: Some(528),
                 memory_bytes: Some(2048),
-                ..Figures::default()
+                ..Metrics::default()
             },
             ..Node::default()
         };
@@ -452,7 +452,7 @@ mod tests {
     fn the_first_screen_of_a_large_cluster_has_the_cause_and_its_shard() {
         let mut overview = overview(15);
         let master = &mut overview.shards[13].nodes[0];
-        master.figures.errors_per_s = Some(750.0);
+        master.metrics.errors_per_s = Some(750.0);
         let mut problem = Severity::Critical.problem(format!("{}the cause", "a long text ".repeat(8)));
         problem.nodes.push(master.address.clone());
         (overview.problems, overview.totals.errors_per_s) = (vec![problem], 750.0);

@@ -6,7 +6,7 @@ use ratatui::text::{Line, Span};
 use std::cmp::Ordering;
 
 /// The minimum width of a numeric column, which keeps columns from shifting between frames.
-const FIGURE_WIDTH: usize = 5;
+const METRIC_WIDTH: usize = 5;
 
 /// At this width and above, wider column gaps take priority over optional columns.
 const ROOMY_WIDTH: usize = 100;
@@ -17,7 +17,7 @@ const GAP_MAX: usize = 3;
 #[derive(Clone, Copy)]
 pub(crate) struct Column {
     pub title: &'static str,
-    is_figure: bool,
+    is_metric: bool,
     /// If the table is too wide, the text is cut, but not below this width.
     min_width: Option<usize>,
     /// The drop order: if the table is still too wide, columns with the highest rank are hidden first. Rank 0 is always
@@ -29,11 +29,11 @@ pub(crate) struct Column {
 
 impl Column {
     pub(crate) const fn text(title: &'static str) -> Column {
-        Column { title, is_figure: false, min_width: None, rank: 0, is_key: false }
+        Column { title, is_metric: false, min_width: None, rank: 0, is_key: false }
     }
 
-    pub(crate) const fn figure(title: &'static str) -> Column {
-        Column { is_figure: true, ..Column::text(title) }
+    pub(crate) const fn metric(title: &'static str) -> Column {
+        Column { is_metric: true, ..Column::text(title) }
     }
 
     pub(crate) const fn cut_to(self, min_width: usize) -> Column {
@@ -64,12 +64,12 @@ impl Cell {
     }
 
     /// Creates a numeric cell, which shows `-` if the value is unknown.
-    pub(crate) fn figure(value: Option<f64>, format: fn(f64) -> String) -> Cell {
+    pub(crate) fn metric(value: Option<f64>, format: fn(f64) -> String) -> Cell {
         Cell { text: value.map_or("-".to_owned(), format), value, style: Style::new() }
     }
 
     pub(crate) fn whole(value: impl Into<Option<u64>>, format: fn(f64) -> String) -> Cell {
-        Cell::figure(value.into().map(|value| value as f64), format)
+        Cell::metric(value.into().map(|value| value as f64), format)
     }
 
     pub(crate) fn sorted_as(self, value: Option<f64>) -> Cell {
@@ -141,7 +141,7 @@ impl Table {
     /// Sorts the rows. Attached rows move as a group, ranked by whichever of them sorts first.
     pub(crate) fn sort(&mut self, sort: Sort) {
         let Some(at) = self.position(sort.title) else { return };
-        let is_descending = self.columns[at].is_figure != sort.is_reversed;
+        let is_descending = self.columns[at].is_metric != sort.is_reversed;
         let order = |a: &Cell, b: &Cell| match (a.value, b.value) {
             (Some(_), None) => Ordering::Less,
             (None, Some(_)) => Ordering::Greater,
@@ -170,14 +170,14 @@ impl Table {
     fn title(&self, at: usize) -> String {
         let column = self.columns[at];
         match self.sort.filter(|sort| sort.title == column.title) {
-            Some(sort) if column.is_figure != sort.is_reversed => format!("{}▼", column.title),
+            Some(sort) if column.is_metric != sort.is_reversed => format!("{}▼", column.title),
             Some(_) => format!("{}▲", column.title),
             None => column.title.to_owned(),
         }
     }
 
     fn full_width(&self, at: usize) -> usize {
-        let least = if self.columns[at].is_figure { FIGURE_WIDTH } else { 0 };
+        let least = if self.columns[at].is_metric { METRIC_WIDTH } else { 0 };
         let cells = self.rows.iter().map(|row| format::width(&row.cells[at].text));
         cells.fold(least.max(format::width(&self.title(at))), usize::max)
     }
@@ -236,7 +236,7 @@ impl Table {
             }
             let text = format::cut(&row.cells[at].text, width);
             let padding = " ".repeat(width.saturating_sub(format::width(&text)));
-            let padded = if self.columns[at].is_figure { padding + &text } else { text + &padding };
+            let padded = if self.columns[at].is_metric { padding + &text } else { text + &padding };
             line.push_span(Span::styled(padded + &" ".repeat(fit.gap), row.cells[at].style));
         }
         line
@@ -257,7 +257,7 @@ mod tests {
     use super::*;
 
     fn table() -> Table {
-        let columns = [Column::text("NAME").cut_to(6), Column::figure("N"), Column::text("MORE").optional(1)];
+        let columns = [Column::text("NAME").cut_to(6), Column::metric("N"), Column::text("MORE").optional(1)];
         let rows = [
             ("unknown", None, false),
             ("a-long-name", Some(5), false),

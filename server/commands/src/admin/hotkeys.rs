@@ -115,12 +115,12 @@ fn reset(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 }
 
 /// Returns the summary fields of HOTKEYS GET, which come between the slot list and the key lists.
-fn figures(recording: &Recording, now_ms: i64) -> Vec<(&'static str, u64)> {
+fn metrics(recording: &Recording, now_ms: i64) -> Vec<(&'static str, u64)> {
     let Recording { options, all, selected, sampled, .. } = recording;
     let has_slots = options.slots.is_some();
     let has_samples = has_slots && options.sample_ratio > 1;
     let (duration_ms, cpu) = recording.elapsed(now_ms);
-    let figures = [
+    let metrics = [
         (has_samples, "sampled-commands-selected-slots-us", sampled.nanos / 1000),
         (has_slots, "all-commands-selected-slots-us", selected.nanos / 1000),
         (true, "all-commands-all-slots-us", all.nanos / 1000),
@@ -133,7 +133,7 @@ fn figures(recording: &Recording, now_ms: i64) -> Vec<(&'static str, u64)> {
         (options.by_cpu, "total-cpu-time-sys-ms", (cpu.system * 1000.0) as u64),
         (options.by_net, "total-net-bytes", sampled.bytes),
     ];
-    figures.into_iter().filter(|(is_shown, ..)| *is_shown).map(|(_, name, value)| (name, value)).collect()
+    metrics.into_iter().filter(|(is_shown, ..)| *is_shown).map(|(_, name, value)| (name, value)).collect()
 }
 
 fn reply_ranges(reply: &mut Reply<'_>, slots: &SlotSet) {
@@ -164,7 +164,7 @@ fn get(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         return Ok(());
     };
     let options = &recording.options;
-    let figures = figures(recording, now_ms);
+    let metrics = metrics(recording, now_ms);
     let mut own_slots = SlotSet::default();
     for slot in
         Slot::all().filter(|slot| cx.batch.routing.as_ref().is_none_or(|table| table.is_in_my_shard(*slot)))
@@ -172,14 +172,14 @@ fn get(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         own_slots.insert(slot);
     }
     reply.array(1);
-    reply.map(3 + figures.len() + usize::from(options.by_cpu) + usize::from(options.by_net));
+    reply.map(3 + metrics.len() + usize::from(options.by_cpu) + usize::from(options.by_net));
     reply.text("tracking-active");
     reply.integer(i64::from(recording.is_running()));
     reply.text("sample-ratio");
     reply.integer(i64::from(options.sample_ratio));
     reply.text("selected-slots");
     reply_ranges(reply, options.slots.as_ref().unwrap_or(&own_slots));
-    for (name, value) in figures {
+    for (name, value) in metrics {
         reply.text(name);
         reply.integer(value as i64);
     }

@@ -1,10 +1,10 @@
-//! INFO: the node's [metrics](crate::figures) as text, in sections.
+//! INFO: the node's [metrics](crate::metrics) as text, in sections.
 
 mod text;
 
 use crate::exec::Cx;
-use crate::figures::{Reader, Source, clients, cluster, commands, keyspace, memory, migration, persistence};
-use crate::figures::{history, replication, search, sentinel, server, setup, stats, tls, users};
+use crate::metrics::{Reader, Source, clients, cluster, commands, keyspace, memory, migration, persistence};
+use crate::metrics::{history, replication, search, sentinel, server, setup, stats, tls, users};
 use protocol::ReplyError;
 use session::SessionFlags;
 use text::Text;

@@ -2,7 +2,7 @@
 
 use crate::common::help::help;
 use crate::common::prelude::*;
-use crate::figures::memory::{Usage, functions_bytes};
+use crate::metrics::memory::{Usage, functions_bytes};
 use keyspace::types::number::double_text;
 use protocol::Reply;
 use std::sync::atomic::Ordering::Relaxed;

@@ -71,7 +71,7 @@ impl Dataset {
         let (mut guard, began) = (self.compression_state_of(keyspace), clock::monotonic());
         let mut worker = Worker::new(self, keyspace, &mut guard);
         let may_train = worker.upkeep.loaded_dictionary.is_none()
-            || item == LoadedItem::Command && worker.figures().is_tight();
+            || item == LoadedItem::Command && worker.metrics().is_tight();
         worker.convert_while(|| began.elapsed() < LOADER_TIME_SLICE) && may_train && worker.is_outgrown()
     }
 
@@ -99,15 +99,15 @@ impl Dataset {
         let has_time = || !self.is_replica() || began.elapsed() < REPLICA_PATIENCE;
         let mut worker = Worker::new(self, keyspace, &mut guard);
         worker.try_loaded_dictionary();
-        let (figures, has_dictionary) = (worker.figures(), worker.upkeep.loaded_dictionary.is_some());
-        if has_dictionary && !figures.is_over_limit() {
+        let (metrics, has_dictionary) = (worker.metrics(), worker.upkeep.loaded_dictionary.is_some());
+        if has_dictionary && !metrics.is_over_limit() {
             // The node that saved these keys has reviewed them.
-            worker.upkeep.schedule.note_review(figures, 0, false);
-        } else if figures.is_tight()
+            worker.upkeep.schedule.note_review(metrics, 0, false);
+        } else if metrics.is_tight()
             && worker.convert_while(has_time)
-            && worker.upkeep.schedule.has_changed(&figures)
+            && worker.upkeep.schedule.has_changed(&metrics)
         {
-            let needs_any_gain = !has_dictionary && figures.is_over_limit();
+            let needs_any_gain = !has_dictionary && metrics.is_over_limit();
             worker.review(if needs_any_gain { DictionaryPreference::New } else { DictionaryPreference::Current }, || ());
             worker.convert_while(has_time);
         }

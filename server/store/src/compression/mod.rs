@@ -19,7 +19,7 @@ use keyspace::defrag::PassStatus;
 use os::work_memory::QUEUED;
 use os::{clock, log};
 use parking_lot::{Mutex, MutexGuard};
-use schedule::{Figures, Schedule};
+use schedule::{Metrics, Schedule};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use threads::{WakeSignal, Loading};
@@ -93,7 +93,7 @@ impl<'a> Worker<'a> {
         state.take_if(|state| state.generation != generation);
         let state = state.get_or_insert_with(|| CompressionState {
             generation,
-            schedule: Schedule::new(data.compression_figures(keyspace)),
+            schedule: Schedule::new(data.compression_metrics(keyspace)),
             conversion: None,
             has_unvisited_keys: !keyspace.is_empty(),
             steps_over_limit: 0,
@@ -103,16 +103,16 @@ impl<'a> Worker<'a> {
         Worker { data, keyspace, state }
     }
 
-    fn figures(&self) -> Figures {
-        self.data.compression_figures(self.keyspace)
+    fn metrics(&self) -> Metrics {
+        self.data.compression_metrics(self.keyspace)
     }
 
     fn is_outgrown(&self) -> bool {
-        self.state.schedule.is_outgrown(&self.figures())
+        self.state.schedule.is_outgrown(&self.metrics())
     }
 
     fn review(&mut self, preference: DictionaryPreference, mut pause: impl FnMut()) {
-        let before = self.figures();
+        let before = self.metrics();
         let mut charge = QUEUED.charge(0);
         let mut pace = |work_bytes| {
             charge.set(work_bytes);
@@ -122,7 +122,7 @@ impl<'a> Worker<'a> {
             self.keyspace.compression().review(self.keyspace, preference, &mut self.state.rng, &mut pace);
         let now_ms = clock::steady_ms();
         let is_renewed = matches!(verdict, ReviewOutcome::Replaced(_)) || preference == DictionaryPreference::New;
-        self.state.schedule.note_review(Figures { now_ms, ..before }, now_ms - before.now_ms, is_renewed);
+        self.state.schedule.note_review(Metrics { now_ms, ..before }, now_ms - before.now_ms, is_renewed);
         match verdict {
             ReviewOutcome::Replaced(conversion) => {
                 self.data.compression.trainings.fetch_add(1, Relaxed);
@@ -156,8 +156,8 @@ impl<'a> Worker<'a> {
         self.state.steps_over_limit =
             if self.data.exceeds_memory_limit() { self.state.steps_over_limit + 1 } else { 0 };
         if progress == PassStatus::Complete {
-            let figures = self.data.compression_figures(self.keyspace);
-            self.state.schedule.note_conversion(figures, took.as_millis() as i64, conversion.freed_bytes());
+            let metrics = self.data.compression_metrics(self.keyspace);
+            self.state.schedule.note_conversion(metrics, took.as_millis() as i64, conversion.freed_bytes());
             self.state.conversion = None;
         }
         progress
@@ -171,11 +171,11 @@ impl Dataset {
         limits.into_iter().filter(|bytes| *bytes > 0).min().unwrap_or(u64::MAX)
     }
 
-    fn compression_figures(&self, keyspace: &Keyspace) -> Figures {
+    fn compression_metrics(&self, keyspace: &Keyspace) -> Metrics {
         let limit_bytes = self.smallest_limit_bytes();
         let now_ms = clock::steady_ms();
         let used_bytes = self.counted_bytes();
-        Figures { now_ms, used_bytes, limit_bytes, keys: keyspace.len(), changes: self.changes() }
+        Metrics { now_ms, used_bytes, limit_bytes, keys: keyspace.len(), changes: self.changes() }
     }
 
     /// Applies `value-compression`. The `memory` thread starts the `compression` thread.
@@ -235,7 +235,7 @@ impl Dataset {
             // A review would see only the keys that have been restored so far.
             PassStatus::Complete if self.restore.has_dictionary() && !self.exceeds_memory_limit() => false,
             PassStatus::Complete => {
-                let due = worker.state.schedule.due(&worker.figures());
+                let due = worker.state.schedule.due(&worker.metrics());
                 due.map(|preference| worker.review(preference, || _ = throttle.pause_if_due())).is_some()
             }
             PassStatus::Blocked => self.compression.has_waiters.load(Relaxed),
@@ -279,7 +279,7 @@ impl Dataset {
         match status {
             None => true,
             Some(status) if status.is_converting => status.steps_over_limit < AWAITED_STEPS,
-            Some(status) => status.schedule.is_outgrown(&self.compression_figures(&self.keyspace)),
+            Some(status) => status.schedule.is_outgrown(&self.compression_metrics(&self.keyspace)),
         }
     }
 

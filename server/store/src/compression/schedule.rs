@@ -18,7 +18,7 @@ const FEW_CHANGES_DIVISOR: u64 = 8;
 const MAX_AGE_MS: i64 = 24 * 3600 * 1000;
 
 #[derive(Clone, Copy, Default, Debug)]
-pub(super) struct Figures {
+pub(super) struct Metrics {
     pub now_ms: i64,
     pub used_bytes: u64,
     /// The smallest of `maxmemory` and the memory of the container or machine.
@@ -27,7 +27,7 @@ pub(super) struct Figures {
     pub changes: u64,
 }
 
-impl Figures {
+impl Metrics {
     pub(super) fn is_tight(&self) -> bool {
         self.used_bytes > self.limit_bytes / 2
     }
@@ -40,37 +40,37 @@ impl Figures {
 #[derive(Clone, Copy)]
 pub(super) struct Schedule {
     /// The metrics recorded for the last review or its conversion.
-    last: Figures,
+    last: Metrics,
     rest_ms: i64,
     renew_at_ms: i64,
 }
 
 impl Schedule {
     /// Creates a schedule in which all existing keys count as new.
-    pub(super) fn new(figures: Figures) -> Schedule {
-        let last = Figures { keys: 0, ..figures };
-        Schedule { last, rest_ms: MIN_REST_MS, renew_at_ms: figures.now_ms + MAX_AGE_MS }
+    pub(super) fn new(metrics: Metrics) -> Schedule {
+        let last = Metrics { keys: 0, ..metrics };
+        Schedule { last, rest_ms: MIN_REST_MS, renew_at_ms: metrics.now_ms + MAX_AGE_MS }
     }
 
     /// Whether the dataset has grown so much that the last sample is no longer representative.
-    pub(super) fn is_outgrown(&self, now: &Figures) -> bool {
+    pub(super) fn is_outgrown(&self, now: &Metrics) -> bool {
         let divisor = if now.is_tight() { TIGHT_GROWTH_DIVISOR } else { 1 };
         now.keys >= self.last.keys + self.last.keys.max(MIN_NEW_KEYS)
             || now.used_bytes > self.last.used_bytes + self.last.used_bytes / divisor
     }
 
-    pub(super) fn has_changed(&self, now: &Figures) -> bool {
+    pub(super) fn has_changed(&self, now: &Metrics) -> bool {
         self.changes(now) > 0
     }
 
     /// Returns the number of changes since the last review. Also compares key counts, because loading does not count as
     /// changes.
-    fn changes(&self, now: &Figures) -> u64 {
+    fn changes(&self, now: &Metrics) -> u64 {
         now.changes.abs_diff(self.last.changes).max(now.keys.abs_diff(self.last.keys) as u64)
     }
 
     /// Returns the kind of review that is due.
-    pub(super) fn due(&self, now: &Figures) -> Option<DictionaryPreference> {
+    pub(super) fn due(&self, now: &Metrics) -> Option<DictionaryPreference> {
         if now.now_ms >= self.renew_at_ms {
             return Some(DictionaryPreference::New);
         }
@@ -82,18 +82,18 @@ impl Schedule {
 
     /// Records a finished review. `is_renewed` means that it replaced the dictionary, or tried to because of the
     /// dictionary's age.
-    pub(super) fn note_review(&mut self, figures: Figures, took_ms: i64, is_renewed: bool) {
-        self.last = figures;
+    pub(super) fn note_review(&mut self, metrics: Metrics, took_ms: i64, is_renewed: bool) {
+        self.last = metrics;
         self.rest_ms = (took_ms * REVIEW_REST_FACTOR).clamp(MIN_REST_MS, MAX_REVIEW_REST_MS);
         if is_renewed {
-            self.renew_at_ms = figures.now_ms + MAX_AGE_MS;
+            self.renew_at_ms = metrics.now_ms + MAX_AGE_MS;
         }
     }
 
     /// Keys that were written meanwhile were not in the sample, so they still count as changes and as growth.
-    pub(super) fn note_conversion(&mut self, figures: Figures, took_ms: i64, freed_bytes: u64) {
-        self.last.now_ms = figures.now_ms;
-        self.last.used_bytes = self.last.used_bytes.saturating_sub(freed_bytes).min(figures.used_bytes);
+    pub(super) fn note_conversion(&mut self, metrics: Metrics, took_ms: i64, freed_bytes: u64) {
+        self.last.now_ms = metrics.now_ms;
+        self.last.used_bytes = self.last.used_bytes.saturating_sub(freed_bytes).min(metrics.used_bytes);
         self.rest_ms += took_ms * CONVERSION_REST_FACTOR;
     }
 }
@@ -102,26 +102,26 @@ impl Schedule {
 mod tests {
     use super::*;
 
-    const REVIEWED: Figures =
-        Figures { now_ms: 0, used_bytes: 1600, limit_bytes: 10_000, keys: 800, changes: 0 };
+    const REVIEWED: Metrics =
+        Metrics { now_ms: 0, used_bytes: 1600, limit_bytes: 10_000, keys: 800, changes: 0 };
 
-    fn due(now: Figures) -> Option<DictionaryPreference> {
-        let mut schedule = Schedule::new(Figures::default());
+    fn due(now: Metrics) -> Option<DictionaryPreference> {
+        let mut schedule = Schedule::new(Metrics::default());
         schedule.note_review(REVIEWED, 30, false);
         schedule.due(&now)
     }
 
     #[test]
     fn less_growth_causes_a_review_near_the_limit() {
-        let is_due = |used_bytes, limit_bytes| due(Figures { used_bytes, limit_bytes, ..REVIEWED }).is_some();
+        let is_due = |used_bytes, limit_bytes| due(Metrics { used_bytes, limit_bytes, ..REVIEWED }).is_some();
         assert_eq!([is_due(3200, 10_000), is_due(3201, 10_000)], [false, true]);
         assert_eq!([is_due(1700, 2000), is_due(1701, 2000)], [false, true]);
-        assert_eq!([1599, 1600].map(|keys| due(Figures { keys, ..REVIEWED }).is_some()), [false, true]);
+        assert_eq!([1599, 1600].map(|keys| due(Metrics { keys, ..REVIEWED }).is_some()), [false, true]);
     }
 
     #[test]
     fn keys_that_fill_the_room_of_a_conversion_count_as_growth() {
-        let (full, mut schedule) = (Figures { limit_bytes: 1600, ..REVIEWED }, Schedule::new(REVIEWED));
+        let (full, mut schedule) = (Metrics { limit_bytes: 1600, ..REVIEWED }, Schedule::new(REVIEWED));
         schedule.note_review(full, 30, true);
         assert!(!schedule.is_outgrown(&full));
         schedule.note_conversion(full, 30, 500);
@@ -130,14 +130,14 @@ mod tests {
 
     #[test]
     fn a_full_cache_is_reviewed_after_a_rest() {
-        let is_due = |now_ms, changes| due(Figures { now_ms, changes, ..REVIEWED }).is_some();
+        let is_due = |now_ms, changes| due(Metrics { now_ms, changes, ..REVIEWED }).is_some();
         assert_eq!([is_due(5999, 100), is_due(6000, 100)], [false, true]);
         assert_eq!([is_due(47_999, 99), is_due(48_000, 1)], [false, true]);
     }
 
     #[test]
     fn without_changes_only_the_age_counts() {
-        let at = |now_ms| due(Figures { now_ms, ..REVIEWED });
+        let at = |now_ms| due(Metrics { now_ms, ..REVIEWED });
         assert_eq!([at(MAX_AGE_MS - 1), at(MAX_AGE_MS)], [None, Some(DictionaryPreference::New)]);
     }
 }

@@ -3,7 +3,7 @@
 use super::code_list;
 use balas_tests::calls::Stage;
 use balas_tests::http;
-use commands::{Figure, Figures, Group, InfoExposure, PrometheusExposure, MetricKind};
+use commands::{Metric, Metrics, Group, InfoExposure, PrometheusExposure, MetricKind};
 
 const INTRODUCTION: &str = "\
 # Metrics
@@ -34,30 +34,30 @@ struct Scope {
     is_outside_info: bool,
 }
 
-fn collect(figures: &[Figure], mut scope: Scope, metrics: &mut Vec<Metric>) {
-    for figure in figures {
-        let is_outside_info = scope.is_outside_info || figure.role.info == InfoExposure::Absent;
-        if let InfoExposure::Line { prefix } = figure.role.info {
-            scope.line = Some(if prefix.is_empty() { figure.name } else { prefix });
+fn collect(metrics: &[Metric], mut scope: Scope, metrics: &mut Vec<Metric>) {
+    for metric in metrics {
+        let is_outside_info = scope.is_outside_info || metric.role.info == InfoExposure::Absent;
+        if let InfoExposure::Line { prefix } = metric.role.info {
+            scope.line = Some(if prefix.is_empty() { metric.name } else { prefix });
         }
-        match figure.role.prometheus {
+        match metric.role.prometheus {
             PrometheusExposure::Label(label) => scope.labels.push(label),
             PrometheusExposure::Metric { name, kind, .. } if metrics.iter().all(|known| known.name != name) => {
                 let mut labels = scope.labels.clone();
                 labels.extend((kind == MetricKind::Histogram).then_some("le"));
                 labels.extend((kind == MetricKind::Summary).then_some("quantile"));
-                let field = if let InfoExposure::Named(field) = figure.role.info { field } else { figure.name };
+                let field = if let InfoExposure::Named(field) = metric.role.info { field } else { metric.name };
                 let field = (!is_outside_info).then_some(field);
                 metrics.push(Metric {
                     name,
                     kind,
-                    help: figure.help.trim(),
+                    help: metric.help.trim(),
                     labels,
                     field,
                     line: scope.line,
                 });
             }
-            _ => collect(figure.members, Scope { is_outside_info, ..scope.clone() }, metrics),
+            _ => collect(metric.members, Scope { is_outside_info, ..scope.clone() }, metrics),
         }
     }
 }
@@ -65,7 +65,7 @@ fn collect(figures: &[Figure], mut scope: Scope, metrics: &mut Vec<Metric>) {
 /// Returns the headings with their metrics.
 fn sections() -> Vec<(&'static str, Vec<Metric>)> {
     let mut sections = Vec::new();
-    for section in Figures::FIGURES {
+    for section in Metrics::METRICS {
         let mut metrics = Vec::new();
         collect(std::slice::from_ref(section), Scope::default(), &mut metrics);
         if !metrics.is_empty() {

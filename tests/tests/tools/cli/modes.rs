@@ -98,8 +98,8 @@ fn a_snapshot_replaces_a_longer_file_and_can_be_loaded() {
 fn latency_prints_one_result_to_a_pipe() {
     let server = Server::start(Kind::Balas, &[]);
     let (code, output, _) = cli(server.port, "--latency --csv -i 0.05", "");
-    let figures: Vec<f64> = output.trim_end().split(',').map(|figure| figure.parse().unwrap()).collect();
-    let [min, max, average, samples] = figures[..] else { panic!("{output}") };
+    let metrics: Vec<f64> = output.trim_end().split(',').map(|metric| metric.parse().unwrap()).collect();
+    let [min, max, average, samples] = metrics[..] else { panic!("{output}") };
     assert!(code == Some(0) && min <= average && average <= max && samples >= 1.0, "{output}");
 }
 

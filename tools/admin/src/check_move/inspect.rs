@@ -83,8 +83,8 @@ pub(super) fn inspect(node: &Node, logins: &Logins, abilities: ServerChecks, to_
 
 /// Returns the commands that have succeeded since the statistics were reset, in lower case.
 pub(super) fn used_commands(info: &Info) -> impl Iterator<Item = String> {
-    info.prefixed("cmdstat_").filter_map(|(name, figures)| {
-        let count = |field| attribute(figures, ',', field).and_then(|n| n.parse().ok()).unwrap_or(0u64);
+    info.prefixed("cmdstat_").filter_map(|(name, metrics)| {
+        let count = |field| attribute(metrics, ',', field).and_then(|n| n.parse().ok()).unwrap_or(0u64);
         (count("calls") > count("failed_calls")).then(|| name.to_ascii_lowercase())
     })
 }

@@ -88,7 +88,7 @@ fn role(node: &Node, kind: Kind) -> &'static str {
 fn predicate(node: &Node) -> Option<[&'static str; 2]> {
     Some(match node.state {
         _ if is_cut_off(node) => ["cannot be reached from here, but the cluster sees no failure"; 2],
-        State::Up if node.figures.lag_bytes >= Some(LAG_BYTES_MAX) => {
+        State::Up if node.metrics.lag_bytes >= Some(LAG_BYTES_MAX) => {
             ["is far behind its master", "are far behind their masters"]
         }
         State::Up | State::Connecting => return None,
@@ -104,7 +104,7 @@ fn predicate(node: &Node) -> Option<[&'static str; 2]> {
 }
 
 fn reason(node: &Node) -> Option<String> {
-    if node.state == State::Up { node.figures.lag_bytes.map(table::bytes) } else { node.reason.clone() }
+    if node.state == State::Up { node.metrics.lag_bytes.map(table::bytes) } else { node.reason.clone() }
 }
 
 /// Requires: `nodes` is not empty.

@@ -132,7 +132,7 @@ fn choose_nodes(overview: &Overview) -> (Vec<&Node>, Vec<String>) {
     for shard in &overview.shards {
         let has_data = |node: &&Node| match node.state {
             State::Up => true,
-            State::NoLink => node.figures.keys > Some(0),
+            State::NoLink => node.metrics.keys > Some(0),
             _ => false,
         };
         let reachable = || shard.nodes.iter().filter(|node| node.target.is_some());
@@ -149,13 +149,13 @@ fn choose_nodes(overview: &Overview) -> (Vec<&Node>, Vec<String>) {
 }
 
 fn rate_for(nodes: &[&Node], samples: Option<u64>) -> Rate {
-    let per_sample = |figure: fn(&Node) -> Option<u64>| {
-        let sum = nodes.iter().filter_map(|node| figure(node)).fold(0, u64::saturating_add);
+    let per_sample = |metric: fn(&Node) -> Option<u64>| {
+        let sum = nodes.iter().filter_map(|node| metric(node)).fold(0, u64::saturating_add);
         samples.and_then(|samples| sum.checked_div(samples)).unwrap_or(1).max(1)
     };
     Rate {
-        one_in: per_sample(|node| node.figures.keys),
-        certain_bytes: per_sample(|node| node.figures.memory_bytes),
+        one_in: per_sample(|node| node.metrics.keys),
+        certain_bytes: per_sample(|node| node.metrics.memory_bytes),
     }
 }
 

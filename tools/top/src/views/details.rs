@@ -35,21 +35,21 @@ fn exact(number: f64) -> String {
 pub(super) fn commands(overview: &Overview) -> Table {
     let columns = [
         Column::text("COMMAND").cut_to(20).key(),
-        Column::figure("CALLS/S"),
-        Column::figure("CPU"),
-        Column::figure("MEAN"),
-        Column::figure("P99"),
-        Column::figure("ERRORS/S"),
-        Column::figure("CALLS").optional(1),
+        Column::metric("CALLS/S"),
+        Column::metric("CPU"),
+        Column::metric("MEAN"),
+        Column::metric("P99"),
+        Column::metric("ERRORS/S"),
+        Column::metric("CALLS").optional(1),
     ];
     table(&overview.commands, "No commands have run.", columns, |row| {
         let cells = [
             Cell::text(&row.name),
-            Cell::figure(row.calls_per_s, count),
-            Cell::figure(row.cpu, percent),
-            Cell::figure(row.mean_us, micros),
+            Cell::metric(row.calls_per_s, count),
+            Cell::metric(row.cpu, percent),
+            Cell::metric(row.mean_us, micros),
             Cell::whole(row.p99_us, micros),
-            Cell::figure(row.errors_per_s, count),
+            Cell::metric(row.errors_per_s, count),
             Cell::whole(row.calls, count),
         ];
         (None, cells)
@@ -59,16 +59,16 @@ pub(super) fn commands(overview: &Overview) -> Table {
 pub(super) fn clients(overview: &Overview) -> Table {
     let columns = [
         NODE.optional(1),
-        Column::figure("ID").optional(7).key(),
+        Column::metric("ID").optional(7).key(),
         Column::text("CLIENT").cut_to(21),
         Column::text("NAME").cut_to(10),
         Column::text("USER").cut_to(8).optional(2),
         Column::text("COMMAND").cut_to(12),
         Column::text("FLAGS").optional(5),
-        Column::figure("AGE").optional(3),
-        Column::figure("IDLE"),
-        Column::figure("MEM"),
-        Column::figure("UNSENT").optional(4),
+        Column::metric("AGE").optional(3),
+        Column::metric("IDLE"),
+        Column::metric("MEM"),
+        Column::metric("UNSENT").optional(4),
         Column::text("LIBRARY").cut_to(10).optional(6),
     ];
     table(&overview.clients, "No other clients are connected.", columns, |row| {
@@ -93,9 +93,9 @@ pub(super) fn clients(overview: &Overview) -> Table {
 pub(super) fn slow_log(overview: &Overview) -> Table {
     let columns = [
         NODE,
-        Column::figure("ID").optional(3).key(),
-        Column::figure("AGO"),
-        Column::figure("TOOK"),
+        Column::metric("ID").optional(3).key(),
+        Column::metric("AGO"),
+        Column::metric("TOOK"),
         Column::text("CLIENT").cut_to(21).optional(1),
         Column::text("NAME").cut_to(10).optional(2),
         Column::text("COMMAND").cut_to(40),
@@ -115,7 +115,7 @@ pub(super) fn slow_log(overview: &Overview) -> Table {
 }
 
 pub(super) fn hot_slots(overview: &Overview) -> Table {
-    let [slot, cpu, input, output, keys] = ["SLOT", "CPU", "IN/S", "OUT/S", "KEYS"].map(Column::figure);
+    let [slot, cpu, input, output, keys] = ["SLOT", "CPU", "IN/S", "OUT/S", "KEYS"].map(Column::metric);
     table(
         &overview.hot_slots,
         "No slot has keys or activity.",
@@ -124,9 +124,9 @@ pub(super) fn hot_slots(overview: &Overview) -> Table {
             let cells = [
                 Cell::whole(u64::from(row.slot), exact),
                 Cell::text(&row.node),
-                Cell::figure(row.cpu, percent),
-                Cell::figure(row.net_in_bytes_per_s, bytes),
-                Cell::figure(row.net_out_bytes_per_s, bytes),
+                Cell::metric(row.cpu, percent),
+                Cell::metric(row.net_in_bytes_per_s, bytes),
+                Cell::metric(row.net_out_bytes_per_s, bytes),
                 Cell::whole(row.keys, count),
             ];
             (Some(&row.node), cells)
@@ -135,7 +135,7 @@ pub(super) fn hot_slots(overview: &Overview) -> Table {
 }
 
 pub(super) fn hot_keys(overview: &Overview) -> Table {
-    let columns = [NODE, Column::figure("TIME"), Column::figure("NET"), Column::text("KEY").cut_to(20).key()];
+    let columns = [NODE, Column::metric("TIME"), Column::metric("NET"), Column::text("KEY").cut_to(20).key()];
     table(&overview.hot_keys, "No keys were accessed.", columns, |row| {
         let cells = [
             Cell::text(&row.node),

@@ -4,7 +4,7 @@ use super::OutputTarget;
 use crate::format;
 use crate::table::{Cell, Column, Row, Table};
 use ratatui::style::Style;
-use survey::{Figures, InSyncStatus, Kind, NEARLY_FULL, Node, Overview, Role, Severity, Shard, State};
+use survey::{Metrics, InSyncStatus, Kind, NEARLY_FULL, Node, Overview, Role, Severity, Shard, State};
 
 /// The minimum width for separate inbound and outbound traffic columns.
 const WIDE: usize = 100;
@@ -17,29 +17,29 @@ const COLUMNS: [Column; 26] = [
     Column::text("ROLE"),
     Column::text("GROUP").cut_to(5),
     Column::text("RANGES"),
-    Column::figure("SLOTS"),
-    Column::figure("MEM"),
-    Column::figure("USED").optional(6),
-    Column::figure("KEYS"),
-    Column::figure("OPS/S"),
+    Column::metric("SLOTS"),
+    Column::metric("MEM"),
+    Column::metric("USED").optional(6),
+    Column::metric("KEYS"),
+    Column::metric("OPS/S"),
     Column::text("TREND").optional(4),
-    Column::figure("HIT"),
-    Column::figure("NET/S"),
-    Column::figure("IN/S"),
-    Column::figure("OUT/S"),
-    Column::figure("LAG"),
+    Column::metric("HIT"),
+    Column::metric("NET/S"),
+    Column::metric("IN/S"),
+    Column::metric("OUT/S"),
+    Column::metric("LAG"),
     Column::text("MODE").optional(9),
     Column::text("SYNC"),
-    Column::figure("WAITS"),
-    Column::figure("UNACK").optional(8),
-    Column::figure("P99"),
-    Column::figure("CPU").optional(5),
-    Column::figure("CONNS").optional(7),
-    Column::figure("UP").optional(10),
+    Column::metric("WAITS"),
+    Column::metric("UNACK").optional(8),
+    Column::metric("P99"),
+    Column::metric("CPU").optional(5),
+    Column::metric("CONNS").optional(7),
+    Column::metric("UP").optional(10),
     Column::text("VERSION").optional(11),
     // New columns come last, because scripts read the plain text by position.
-    Column::figure("ERR/S").optional(3),
-    Column::figure("EVIC/S").optional(6),
+    Column::metric("ERR/S").optional(3),
+    Column::metric("EVIC/S").optional(6),
 ];
 
 /// The columns of synchronous replication.
@@ -62,7 +62,7 @@ pub(super) fn table(overview: &Overview, medium: OutputTarget) -> Table {
     }
     let mut table = Table::new(&COLUMNS, rows.into_iter());
     let width = if let OutputTarget::Screen { width, .. } = medium { width } else { usize::MAX };
-    let has_limits = overview.servers().any(|node| node.figures.maxmemory_bytes.is_some());
+    let has_limits = overview.servers().any(|node| node.metrics.maxmemory_bytes.is_some());
     let is_plain = matches!(medium, OutputTarget::Plain);
     let is_cluster = overview.kind == Kind::Cluster;
     for (title, is_shown) in [
@@ -152,10 +152,10 @@ fn row(node: &Node, branch: &str, shard: Option<&Shard>, medium: OutputTarget) -
         or_blank(ranges).sorted_as(first_slot),
         or_blank(slot_count.map(|count| count.to_string())).sorted_as(slot_count.map(|count| count as f64)),
     ];
-    cells.extend(figure_cells(&node.figures, trend(node, medium), sync_cells(node)));
+    cells.extend(metric_cells(&node.metrics, trend(node, medium), sync_cells(node)));
     cells.push(or_blank(node.version.clone()));
-    let rates = [node.figures.errors_per_s, node.figures.evictions_per_s];
-    cells.extend(rates.map(|rate| Cell::figure(rate, format::count)));
+    let rates = [node.metrics.errors_per_s, node.metrics.evictions_per_s];
+    cells.extend(rates.map(|rate| Cell::metric(rate, format::count)));
     Row {
         cells,
         banner: banner(node),
@@ -165,37 +165,37 @@ fn row(node: &Node, branch: &str, shard: Option<&Shard>, medium: OutputTarget) -
     }
 }
 
-fn figure_cells(
-    figures: &Figures,
+fn metric_cells(
+    metrics: &Metrics,
     trend: Cell,
     [mode, status, waits, unacknowledged]: [Cell; 4],
 ) -> [Cell; 18] {
-    let (input, output) = (figures.net_in_bytes_per_s, figures.net_out_bytes_per_s);
+    let (input, output) = (metrics.net_in_bytes_per_s, metrics.net_out_bytes_per_s);
     [
-        Cell::whole(figures.memory_bytes, format::bytes),
-        Cell::figure(figures.memory_share(), format::percent),
-        Cell::whole(figures.keys, format::count),
-        Cell::figure(figures.ops_per_s, format::count),
+        Cell::whole(metrics.memory_bytes, format::bytes),
+        Cell::metric(metrics.memory_share(), format::percent),
+        Cell::whole(metrics.keys, format::count),
+        Cell::metric(metrics.ops_per_s, format::count),
         trend,
-        Cell::figure(figures.hit_rate, format::percent),
-        Cell::figure(input.zip(output).map(|(input, output)| input + output), format::bytes),
-        Cell::figure(input, format::bytes),
-        Cell::figure(output, format::bytes),
-        Cell::whole(figures.lag_bytes, format::bytes),
+        Cell::metric(metrics.hit_rate, format::percent),
+        Cell::metric(input.zip(output).map(|(input, output)| input + output), format::bytes),
+        Cell::metric(input, format::bytes),
+        Cell::metric(output, format::bytes),
+        Cell::whole(metrics.lag_bytes, format::bytes),
         mode,
         status,
         waits,
         unacknowledged,
-        Cell::whole(figures.p99_us, format::micros),
-        Cell::figure(figures.cpu, format::percent),
-        Cell::whole(figures.clients, format::count),
-        Cell::whole(figures.uptime_s, format::seconds),
+        Cell::whole(metrics.p99_us, format::micros),
+        Cell::metric(metrics.cpu, format::percent),
+        Cell::whole(metrics.clients, format::count),
+        Cell::whole(metrics.uptime_s, format::seconds),
     ]
 }
 
 /// Returns the cells of [`SYNC_COLUMNS`].
 fn sync_cells(node: &Node) -> [Cell; 4] {
-    let is_known = node.in_sync.is_some() || node.role != Role::Sentinel && node.figures.keys.is_some();
+    let is_known = node.in_sync.is_some() || node.role != Role::Sentinel && node.metrics.keys.is_some();
     let word = |word| Cell::text(if is_known { word } else { "-" });
     let in_sync = node.in_sync.clone().unwrap_or_default();
     let style = match in_sync.status {
@@ -215,7 +215,7 @@ fn sync_cells(node: &Node) -> [Cell; 4] {
 fn trend(node: &Node, medium: OutputTarget) -> Cell {
     let OutputTarget::Screen { trends, .. } = medium else { return Cell::default() };
     let bars = trends.get(&node.id).map(|values| format::bars(values.iter().copied())).unwrap_or_default();
-    Cell::text(&bars).styled(Style::new().cyan()).sorted_as(node.figures.ops_per_s)
+    Cell::text(&bars).styled(Style::new().cyan()).sorted_as(node.metrics.ops_per_s)
 }
 
 /// Returns a description of an abnormal state, which replaces the metrics that are meaningless in that state.

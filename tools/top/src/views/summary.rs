@@ -13,7 +13,7 @@ pub(crate) const LABEL_WIDTH: usize = "CRITICAL".len();
 /// Describes the deployment, for example `cluster: 3 shards, 6 nodes` or `standalone: 2 nodes, sync`.
 pub(crate) fn deployment(overview: &Overview) -> String {
     let is_sync = |node: &Node| node.in_sync.as_ref().is_some_and(|own| own.mode == ReplicationMode::Sync);
-    let answering = || overview.servers().filter(|node| node.figures.keys.is_some());
+    let answering = || overview.servers().filter(|node| node.metrics.keys.is_some());
     let mode = if !answering().any(is_sync) {
         ""
     } else if answering().all(is_sync) {
@@ -47,7 +47,7 @@ fn size(overview: &Overview) -> String {
 
 /// Returns the names and values of the totals, the most important first. There are none if no node reports figures.
 pub(crate) fn totals(overview: &Overview) -> Vec<(&'static str, String)> {
-    if overview.servers().all(|node| node.figures.memory_bytes.is_none()) {
+    if overview.servers().all(|node| node.metrics.memory_bytes.is_none()) {
         return Vec::new();
     }
     let totals = &overview.totals;

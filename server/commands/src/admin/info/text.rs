@@ -1,6 +1,6 @@
 //! The format of INFO.
 
-use crate::figures::declare::{Figure, Group, InfoExposure, Value, View};
+use crate::metrics::declare::{Metric, Group, InfoExposure, Value, View};
 use os::one_line;
 use std::borrow::Cow;
 use std::fmt::{Display, Write};
@@ -81,15 +81,15 @@ impl Text {
 }
 
 impl View for Text {
-    fn wants(&self, figure: &Figure) -> bool {
-        figure.role.info != InfoExposure::Absent
+    fn wants(&self, metric: &Metric) -> bool {
+        metric.role.info != InfoExposure::Absent
     }
 
     fn begin_group(&mut self) {}
 
-    fn figure(&mut self, figure: &'static Figure, value: Value<'_>) {
-        match figure.role.info {
-            InfoExposure::Field => self.field(figure.name, value),
+    fn metric(&mut self, metric: &'static Metric, value: Value<'_>) {
+        match metric.role.info {
+            InfoExposure::Field => self.field(metric.name, value),
             InfoExposure::Named(name) => self.field(name, value),
             InfoExposure::Line { prefix } => {
                 self.text.push_str(prefix);

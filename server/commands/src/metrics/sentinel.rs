@@ -3,7 +3,7 @@
 use super::Source;
 use ::sentinel::{MasterSummary, PendingScript, Summary};
 
-figures! {
+metrics! {
     pub struct Sentinel(summary: Summary, scripts: &[&PendingScript]) {
         /// Masters that the Sentinel monitors.
         sentinel_masters: usize = summary.masters.len() => gauge("redis_sentinel_masters");

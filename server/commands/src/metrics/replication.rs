@@ -9,7 +9,7 @@ use protocol::restart_wait::RestartWait;
 use replication::{LinkState, Replica as ConnectedReplica, SentinelMonitoring};
 use std::sync::atomic::Ordering::Relaxed;
 
-figures! {
+metrics! {
     pub struct Replication(source: &Source<'_>) with {
         let Source { server, settings, .. } = source;
         let replication = &server.replication;

@@ -3,7 +3,7 @@
 use super::Source;
 use migration::{Job, Migrations};
 
-figures! {
+metrics! {
     pub struct Migration(source: &Source<'_>, migrations: &Migrations) with {
         let running = migrations.running();
         let totals = migrations.totals();

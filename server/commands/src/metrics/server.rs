@@ -11,7 +11,7 @@ pub(super) static OS: LazyLock<String> = LazyLock::new(limits::operating_system)
 static EXECUTABLE: LazyLock<String> = LazyLock::new(|| text_of(std::env::current_exe().ok().as_deref()));
 pub(super) const BUILD_ID: &str = "0000000000000000";
 
-figures! {
+metrics! {
     /// The Server section.
     pub struct Process(source: &Source<'_>) with {
         let Source { server, settings, now_ms, .. } = source;

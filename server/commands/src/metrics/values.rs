@@ -1,6 +1,6 @@
 //! The value types of metrics.
 
-use super::declare::{Figure, RowValue, Value, View};
+use super::declare::{Metric, RowValue, Value, View};
 use config::text_of;
 use os::breaks_line;
 use serde::Serialize;
@@ -10,9 +10,9 @@ use std::fmt::{self, Display};
 macro_rules! shown {
     ($($type:ty),* => |$this:ident| $value:expr) => {$(
         impl RowValue for $type {
-            fn show_as(&self, figure: &'static Figure, view: &mut dyn View) {
+            fn show_as(&self, metric: &'static Metric, view: &mut dyn View) {
                 let $this = self;
-                view.figure(figure, $value);
+                view.metric(metric, $value);
             }
         }
     )*};
@@ -32,8 +32,8 @@ shown!(Histogram => |histogram| Value::Histogram(histogram));
 pub struct Decimal<const DECIMALS: usize>(pub f64);
 
 impl<const DECIMALS: usize> RowValue for Decimal<DECIMALS> {
-    fn show_as(&self, figure: &'static Figure, view: &mut dyn View) {
-        view.figure(figure, Value::Decimal { number: self.0, decimals: DECIMALS });
+    fn show_as(&self, metric: &'static Metric, view: &mut dyn View) {
+        view.metric(metric, Value::Decimal { number: self.0, decimals: DECIMALS });
     }
 }
 

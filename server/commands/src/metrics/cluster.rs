@@ -5,7 +5,7 @@ use super::{Reader, Source};
 use cluster::Cluster as NodeCluster;
 use cluster_bus::{LinkView, Summary};
 
-figures! {
+metrics! {
     pub struct Cluster(source: &Source<'_>) with {
         let cluster = source.server.cluster.as_ref().filter(|_| source.reader == Reader::Http);
     } {

@@ -14,7 +14,7 @@ use store::lazyfree;
 /// The reported allocator. Claiming `jemalloc` would make tools expect jemalloc-specific features.
 const ALLOCATOR: &str = "mimalloc-3";
 
-figures! {
+metrics! {
     pub struct Memory(source: &Source<'_>) with {
         let Source { server, settings, .. } = source;
         let usage = Usage::now(server);

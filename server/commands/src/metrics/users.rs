@@ -5,7 +5,7 @@ use super::values::safe_name;
 use acl::User as AclUser;
 use std::sync::atomic::Ordering::Relaxed;
 
-figures! {
+metrics! {
     /// One user's resource usage. IO threads update it at least once per second.
     pub struct User(user: &AclUser) with {
         let usage = &user.usage;

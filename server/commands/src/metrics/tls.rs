@@ -4,7 +4,7 @@ use super::Source;
 use os::seconds_left;
 use transport::CertificateSummary;
 
-figures! {
+metrics! {
     pub struct Tls(source: &Source<'_>) with {
         let context = source.server.tls.context();
         let all = context.as_deref().map_or([None; 3], |tls| {

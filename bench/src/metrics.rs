@@ -10,7 +10,7 @@ const HEAD: &str = "group\tfigure\tserver\tmedian\tmin\tmax";
 
 /// One result of one server. Less is better.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Figure {
+pub struct Metric {
     /// The name of the measured quantity, with its unit.
     pub group: String,
     /// The case, such as a command.
@@ -21,10 +21,10 @@ pub struct Figure {
     pub max: f64,
 }
 
-impl Figure {
+impl Metric {
     /// Summarises the results of several runs. Returns `None` if there are none.
-    pub fn of(group: &str, name: &str, server: &str, runs: &[f64]) -> Option<Figure> {
-        Some(Figure {
+    pub fn of(group: &str, name: &str, server: &str, runs: &[f64]) -> Option<Metric> {
+        Some(Metric {
             group: group.to_owned(),
             name: name.to_owned(),
             server: server.to_owned(),
@@ -34,36 +34,36 @@ impl Figure {
         })
     }
 
-    fn parse(line: &str) -> Option<Figure> {
+    fn parse(line: &str) -> Option<Metric> {
         let [group, name, server, median, min, max] = line.split('\t').collect::<Vec<_>>()[..] else {
             return None;
         };
         let number = |text: &str| text.parse().ok().filter(|value: &f64| value.is_finite() && *value >= 0.0);
         let (median, min, max) = (number(median)?, number(min)?, number(max)?);
-        Some(Figure { group: group.into(), name: name.into(), server: server.into(), median, min, max })
+        Some(Metric { group: group.into(), name: name.into(), server: server.into(), median, min, max })
     }
 }
 
 /// The content of a file of results.
 #[derive(PartialEq, Debug)]
-pub struct Figures {
+pub struct Metrics {
     pub machine: String,
-    pub all: Vec<Figure>,
+    pub all: Vec<Metric>,
 }
 
-impl Figures {
-    pub fn read(path: &Path) -> Result<Figures, BenchError> {
+impl Metrics {
+    pub fn read(path: &Path) -> Result<Metrics, BenchError> {
         let text = fs::read_to_string(path).map_err(BenchError::io(format!("reading {}", path.display())))?;
-        Figures::parse(&text)
+        Metrics::parse(&text)
             .ok_or_else(|| BenchError::Failed(format!("{} is not a file of --record", path.display())))
     }
 
     /// Reads the results of this machine, to add to them. Without a file, or with one of another machine, there are none.
-    pub fn resume(path: &Path, machine: String) -> Result<Figures, BenchError> {
-        let earlier = path.exists().then(|| Figures::read(path)).transpose()?;
+    pub fn resume(path: &Path, machine: String) -> Result<Metrics, BenchError> {
+        let earlier = path.exists().then(|| Metrics::read(path)).transpose()?;
         Ok(earlier
-            .filter(|figures| figures.machine == machine)
-            .unwrap_or(Figures { machine, all: Vec::new() }))
+            .filter(|metrics| metrics.machine == machine)
+            .unwrap_or(Metrics { machine, all: Vec::new() }))
     }
 
     pub fn write(&self, path: &Path) -> Result<(), BenchError> {
@@ -71,25 +71,25 @@ impl Figures {
     }
 
     /// Adds results. They replace all earlier ones of their groups.
-    pub fn replace(&mut self, new: Vec<Figure>) {
-        let is_replaced = |old: &Figure| new.iter().any(|figure| figure.group == old.group);
+    pub fn replace(&mut self, new: Vec<Metric>) {
+        let is_replaced = |old: &Metric| new.iter().any(|metric| metric.group == old.group);
         let place = self.all.iter().position(is_replaced).unwrap_or(self.all.len());
         self.all.retain(|old| !is_replaced(old));
         self.all.splice(place..place, new);
     }
 
-    fn parse(text: &str) -> Option<Figures> {
+    fn parse(text: &str) -> Option<Metrics> {
         let mut lines = text.lines();
         let machine = lines.next()?.strip_prefix("# ")?.to_owned();
         lines.next().filter(|&head| head == HEAD)?;
-        Some(Figures { machine, all: lines.map(Figure::parse).collect::<Option<_>>()? })
+        Some(Metrics { machine, all: lines.map(Metric::parse).collect::<Option<_>>()? })
     }
 }
 
-impl fmt::Display for Figures {
+impl fmt::Display for Metrics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "# {}\n{HEAD}", self.machine)?;
-        for Figure { group, name, server, median, min, max } in &self.all {
+        for Metric { group, name, server, median, min, max } in &self.all {
             writeln!(f, "{group}\t{name}\t{server}\t{median:.3}\t{min:.3}\t{max:.3}")?;
         }
         Ok(())
@@ -100,26 +100,26 @@ impl fmt::Display for Figures {
 mod tests {
     use super::*;
 
-    fn figure(group: &str, runs: &[f64]) -> Figure {
-        Figure::of(group, "SET", "redis 8.8.0", runs).unwrap()
+    fn metric(group: &str, runs: &[f64]) -> Metric {
+        Metric::of(group, "SET", "redis 8.8.0", runs).unwrap()
     }
 
     #[test]
     fn a_file_is_read_as_it_was_written() {
-        let figures = Figures { machine: "2 cores".into(), all: vec![figure("CPU, µs", &[3.0, 1.5, 2.25])] };
-        let text = figures.to_string();
+        let metrics = Metrics { machine: "2 cores".into(), all: vec![metric("CPU, µs", &[3.0, 1.5, 2.25])] };
+        let text = metrics.to_string();
         assert!(text.ends_with("CPU, µs\tSET\tredis 8.8.0\t2.250\t1.500\t3.000\n"));
-        assert_eq!(Figures::parse(&text), Some(figures));
-        assert_eq!(Figures::parse(&text.replace("2.250", "NaN")), None);
-        assert_eq!(Figures::parse("# A heading\n\nSome text.\n"), None);
+        assert_eq!(Metrics::parse(&text), Some(metrics));
+        assert_eq!(Metrics::parse(&text.replace("2.250", "NaN")), None);
+        assert_eq!(Metrics::parse("# A heading\n\nSome text.\n"), None);
     }
 
     #[test]
     fn new_results_take_the_place_of_their_group() {
-        let all = vec![figure("a", &[1.0]), figure("a", &[2.0]), figure("b", &[3.0])];
-        let mut figures = Figures { machine: String::new(), all };
-        figures.replace(vec![figure("a", &[4.0])]);
-        figures.replace(vec![figure("c", &[5.0])]);
-        assert_eq!(figures.all, [figure("a", &[4.0]), figure("b", &[3.0]), figure("c", &[5.0])]);
+        let all = vec![metric("a", &[1.0]), metric("a", &[2.0]), metric("b", &[3.0])];
+        let mut metrics = Metrics { machine: String::new(), all };
+        metrics.replace(vec![metric("a", &[4.0])]);
+        metrics.replace(vec![metric("c", &[5.0])]);
+        assert_eq!(metrics.all, [metric("a", &[4.0]), metric("b", &[3.0]), metric("c", &[5.0])]);
     }
 }

@@ -8,7 +8,7 @@ use config::Identity;
 use session::SubscriptionKind;
 use std::sync::atomic::Ordering::Relaxed;
 
-figures! {
+metrics! {
     pub struct Stats(source: &Source<'_>) with {
         let server = source.server;
         let stats = &server.stats;
@@ -21,7 +21,7 @@ figures! {
         let expiry = stats.expiry.totals();
         let tracking = data.tracking().summary();
         let (exceeded_total_micros, exceeded_micros) = data.eviction().exceeded_micros();
-        let defrag = data.defrag().figures();
+        let defrag = data.defrag().metrics();
         let fields = stats.expiry.expired_fields();
         let is_valkey = server.settings().identity == Identity::Valkey;
         let is_threaded = server.gate.threads() > 1;

@@ -2,7 +2,7 @@
 
 use super::Source;
 
-figures! {
+metrics! {
     pub struct Search(source: &Source<'_>) with {
         let indexes = source.server.data.indexes().current();
     } {

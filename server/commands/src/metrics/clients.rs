@@ -4,7 +4,7 @@ use super::Source;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-figures! {
+metrics! {
     pub struct Clients(source: &Source<'_>) with {
         let Source { server, settings, .. } = source;
         let count_links = |machine: &cluster_bus::Machine| 2 * machine.known_nodes().saturating_sub(1) + machine.idle_links();

@@ -8,7 +8,7 @@ use stats::latency::{Event, Sample};
 use stats::{Distribution, LogKind};
 use std::collections::BTreeMap;
 
-figures! {
+metrics! {
     pub struct CommandCalls(command: &'static Command, counts: [u64; 4]) with {
         let [count, nanos, rejected, failed] = counts;
     } {

@@ -7,7 +7,7 @@ use super::values::Decimal;
 use os::clock;
 use stats::{LoadSample, Traffic};
 
-figures! {
+metrics! {
     /// One history sample. Rates are relative to the previous sample, so the first sample has none.
     pub struct Sample(number: usize, reading: &LoadSample, earlier: Option<&LoadSample>, now_ms: i64) with {
         let rate = |counter: fn(&Traffic) -> u64| earlier.map(|earlier| Decimal(reading.rate_since(earlier, counter)));

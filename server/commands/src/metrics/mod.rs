@@ -58,10 +58,10 @@ pub enum Reader {
     Http,
 }
 
-figures! {
+metrics! {
     /// All metrics. A Sentinel omits the data-related sections. The field comments become the headings of
     /// `docs/reference/metrics.md`.
-    pub struct Figures(source: &Source<'_>) with {
+    pub struct Metrics(source: &Source<'_>) with {
         let has_data = source.server.sentinel.is_none();
     } {
         /// Node
@@ -119,12 +119,12 @@ figures! {
     }
 }
 
-impl Figures {
+impl Metrics {
     /// Reads all metrics, for a client of the HTTP port.
-    pub fn of(server: &Server) -> Figures {
+    pub fn of(server: &Server) -> Metrics {
         let settings = server.settings();
         let loading = server.data.loading().get();
-        Figures::read(&Source {
+        Metrics::read(&Source {
             server,
             settings: &settings,
             now_ms: clock::now_ms(),

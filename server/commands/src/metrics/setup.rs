@@ -8,7 +8,7 @@ use protocol::reply::write_command;
 use sha1::{Digest, Sha1};
 use std::sync::atomic::Ordering::Relaxed;
 
-figures! {
+metrics! {
     /// Lists in this section are space-separated.
     pub struct Setup(source: &Source<'_>) with {
         let config = &source.server.config;

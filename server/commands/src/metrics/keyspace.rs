@@ -7,7 +7,7 @@ use config::Identity;
 /// Number of databases exported to Prometheus even when empty, matching redis_exporter.
 const EMPTY_DATABASES_MAX: usize = 16;
 
-figures! {
+metrics! {
     pub struct Keyspace(source: &Source<'_>) with {
         let all = source.server.data.keyspace().dbs();
         let first = if source.reader == Reader::Http { all.len().min(EMPTY_DATABASES_MAX) } else { 0 };

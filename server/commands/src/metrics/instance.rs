@@ -5,7 +5,7 @@ use super::server::{BUILD_ID, OS, client_port};
 use config::{BufferLimit, Identity};
 use os::identity;
 
-figures! {
+metrics! {
     pub struct Instance(source: &Source<'_>) {
         /// Always 1. If the node is down, this metric is absent, and the Prometheus `up` metric is 0.
         #[serde(skip)]

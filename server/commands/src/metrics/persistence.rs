@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use store::RestoreState;
 use threads::Loading;
 
-figures! {
+metrics! {
     pub struct Persistence(source: &Source<'_>) with {
         let Source { server, settings, .. } = source;
         let saves = server.disk.saves();
