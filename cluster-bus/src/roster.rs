@@ -13,11 +13,11 @@
 //! is stored.
 
 /// How long a replica may be silent, or make no progress, before it is dropped.
-const PATIENCE_MS: i64 = 600;
+const TIMEOUT_MS: i64 = 600;
 /// How long a replica may be disconnected before it is dropped. This allows for its reconnect delay of 100 ms.
 const RECONNECT_MS: i64 = 200;
 /// The longer timeout for a responsive but lagging replica, if dropping it would cause writes to be refused.
-const PATIENCE_IF_NEEDED_MS: i64 = 5000;
+const TIMEOUT_IF_NEEDED_MS: i64 = 5000;
 /// The maximum time that one round or tick counts toward a peer's timeout. A longer gap means that this process was
 /// stalled.
 pub(crate) const STEP_MAX_MS: i64 = 200;
@@ -156,8 +156,8 @@ impl<Id> AwaitedReplica<Id> {
             () if peer.is_some_and(|peer| peer.must_stay) => None,
             () if peer.is_some_and(|peer| !peer.is_eligible) => Some(DropReason::Ineligible),
             () if self.offline_ms >= RECONNECT_MS => Some(DropReason::Disconnected),
-            () if self.silent_ms >= PATIENCE_MS => Some(DropReason::Silent),
-            () if self.behind_ms >= if is_needed { PATIENCE_IF_NEEDED_MS } else { PATIENCE_MS } => {
+            () if self.silent_ms >= TIMEOUT_MS => Some(DropReason::Silent),
+            () if self.behind_ms >= if is_needed { TIMEOUT_IF_NEEDED_MS } else { TIMEOUT_MS } => {
                 Some(DropReason::Behind)
             }
             () => None,
@@ -195,7 +195,7 @@ impl<Id: Clone + PartialEq> ReplicaRoster<Id> {
     }
 
     pub(crate) fn is_silent(&self, id: &Id) -> bool {
-        self.awaited.iter().any(|replica| replica.id == *id && replica.silent_ms >= PATIENCE_MS)
+        self.awaited.iter().any(|replica| replica.id == *id && replica.silent_ms >= TIMEOUT_MS)
     }
 
     /// Starts waiting for a replica that may be elected although it is not listed.

@@ -438,10 +438,10 @@ impl Db {
         guard
     }
 
-    /// Like [`Db::lock`], but gives up after `patience`.
-    pub fn try_lock_for(&self, slot: Slot, patience: Duration) -> Option<SlotGuard<'_>> {
+    /// Like [`Db::lock`], but gives up after `timeout`.
+    pub fn try_lock_for(&self, slot: Slot, timeout: Duration) -> Option<SlotGuard<'_>> {
         lock_order::before_waiting(Level::Slot);
-        Some(self.guard(slot, self.cell(slot).try_lock_for(patience)?))
+        Some(self.guard(slot, self.cell(slot).try_lock_for(timeout)?))
     }
 
     /// Like [`Db::lock`], but polls `gives_up` while waiting, and returns `None` if it returns true.

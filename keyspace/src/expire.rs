@@ -22,7 +22,7 @@ use crate::types::stream::StreamValue;
 
 /// The maximum time to wait for a slot. If it is locked for longer, probably by a slow script, the cycle
 /// skips it.
-const PATIENCE: Duration = Duration::from_millis(1);
+const TIMEOUT: Duration = Duration::from_millis(1);
 
 /// The cycle that removes expired keys. Each database has its own cursor, so one with many long-lived keys does not
 /// delay the others.
@@ -93,7 +93,7 @@ impl ExpireCycle {
     ) -> Option<ExpireStepStats> {
         let slot = db.visible_expires()?.pick(&mut self.rng)?;
         let mut position = ExpireCursor { slot: slot.index(), cursor: self.rng.u64(..) };
-        Some(position.visit(db.try_lock_for(slot, PATIENCE)?, now_ms, entries, on_expired))
+        Some(position.visit(db.try_lock_for(slot, TIMEOUT)?, now_ms, entries, on_expired))
     }
 }
 
@@ -137,7 +137,7 @@ impl ExpireCursor {
                 if slot.index() != self.slot {
                     *self = ExpireCursor { slot: slot.index(), cursor: 0 };
                 }
-                if let Some(guard) = db.try_lock_for(slot, PATIENCE) {
+                if let Some(guard) = db.try_lock_for(slot, TIMEOUT) {
                     return Some((guard, is_new_lap));
                 }
                 *self = ExpireCursor { slot: self.slot + 1, cursor: 0 };
@@ -177,7 +177,7 @@ impl FieldCycle {
         mut on_overdue: impl FnMut(&mut SlotGuard<'_>, &[u8]) -> bool,
     ) {
         let Some(Reverse((_, db, slot))) = self.due.pop() else { return };
-        let Some(mut guard) = keyspace.db(db).and_then(|db| db.try_lock_for(slot, PATIENCE)) else { return };
+        let Some(mut guard) = keyspace.db(db).and_then(|db| db.try_lock_for(slot, TIMEOUT)) else { return };
         let overdue_ms =
             |guard: &SlotGuard<'_>| guard.first_field_expiry_ms().filter(|&first_ms| first_ms < now_ms);
         while overdue_ms(&guard).is_some() {
@@ -234,7 +234,7 @@ impl StreamCycle {
             if slot.index() != self.slot {
                 (self.slot, self.key) = (slot.index(), None);
             }
-            if let Some(guard) = db.try_lock_for(slot, PATIENCE) {
+            if let Some(guard) = db.try_lock_for(slot, TIMEOUT) {
                 return Some(guard);
             }
             (self.slot, self.key) = (self.slot + 1, None);

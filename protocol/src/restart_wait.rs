@@ -40,7 +40,7 @@ impl RestartWait {
     /// The INFO field that reports the [name](RestartWait::name).
     pub const FIELD: &str = "restart_wait";
     /// How long a write waits before it fails with an error that names the cause.
-    pub const PATIENCE_MS: i64 = 5000;
+    pub const TIMEOUT_MS: i64 = 5000;
 
     pub fn parse(name: &str) -> Option<RestartWait> {
         WAITS.iter().find(|(_, other, _)| *other == name).map(|(wait, ..)| *wait)

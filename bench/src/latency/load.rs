@@ -15,7 +15,7 @@ pub(super) const KEYS: u64 = 1_000_000;
 /// The sizes are spread evenly up to this one.
 pub(super) const VALUE_BYTES_MAX: usize = 800;
 /// How long the last replies may take.
-const PATIENCE_US: u64 = 60_000_000;
+const TIMEOUT_US: u64 = 60_000_000;
 
 pub(super) struct Clients {
     connections: Vec<Connection>,
@@ -55,7 +55,7 @@ impl Clients {
             rng: fastrand::Rng::with_seed(seed),
             buffer: vec![0; 64 << 10],
             watch: Stopwatch::start(),
-            waits_us: Histogram::new_with_max(PATIENCE_US, 3).map_err(io::Error::other)?,
+            waits_us: Histogram::new_with_max(TIMEOUT_US, 3).map_err(io::Error::other)?,
         })
     }
 
@@ -78,7 +78,7 @@ impl Clients {
         let (total, mut sent) = (rate * duration_ms / 1000, 0);
         while self.waits_us.len() < total {
             let now_us = self.watch.elapsed_us();
-            if now_us > duration_ms * 1000 + PATIENCE_US {
+            if now_us > duration_ms * 1000 + TIMEOUT_US {
                 return Err(ErrorKind::TimedOut.into());
             }
             while sent < total && sent * 1_000_000 / rate <= now_us {

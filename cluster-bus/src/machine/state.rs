@@ -220,8 +220,8 @@ impl Machine {
     /// Whether this master has been without a lease for the node timeout. The limit is shorter if it has had none since
     /// startup.
     fn has_waited_too_long(&self, cx: &Cx<'_>) -> bool {
-        let patience_ms = if self.state.restarted_ms.is_some() { RestartWait::PATIENCE_MS } else { i64::MAX };
-        let limit_ms = self.config.node_timeout_ms.min(patience_ms);
+        let timeout_ms = if self.state.restarted_ms.is_some() { RestartWait::TIMEOUT_MS } else { i64::MAX };
+        let limit_ms = self.config.node_timeout_ms.min(timeout_ms);
         self.state.without_lease_since_ms.is_some_and(|since_ms| cx.steady_ms - since_ms > limit_ms)
     }
 

@@ -10,7 +10,7 @@
 //!
 //! **Invariant:** at no point do the strings need more memory than before the trial.
 
-use super::sample::SLOT_PATIENCE;
+use super::sample::SLOT_TIMEOUT;
 use crate::compressor::{Codec, Compression, KeyLayout};
 use crate::db::Keyspace;
 use crate::defrag::PassStatus;
@@ -68,7 +68,7 @@ impl RecompressionPass {
         if slot.index() != position.slot {
             (position.slot, position.cursor) = (slot.index(), 0);
         }
-        let Some(mut guard) = db.try_lock_for(slot, SLOT_PATIENCE) else { return PassStatus::Blocked };
+        let Some(mut guard) = db.try_lock_for(slot, SLOT_TIMEOUT) else { return PassStatus::Blocked };
         let (mut found, mut keys, mut bytes) = (Vec::<Box<[u8]>>::new(), 0, 0);
         loop {
             position.cursor = guard.scan(position.cursor, |entry| {
@@ -130,7 +130,7 @@ fn memory_bytes(entry: &Entry) -> i64 {
 
 /// Converts the string at one key. Returns false if its slot is busy.
 pub fn convert_key(keyspace: &Keyspace, db: usize, key: &[u8]) -> bool {
-    let Some(mut guard) = keyspace.dbs()[db].try_lock_for(Slot::of(key), SLOT_PATIENCE) else { return false };
+    let Some(mut guard) = keyspace.dbs()[db].try_lock_for(Slot::of(key), SLOT_TIMEOUT) else { return false };
     guard.entry_to_move(key).into_iter().for_each(|entry| keyspace.compression().convert(entry));
     guard.unlock_fairly();
     true

@@ -24,7 +24,7 @@ const SKIPPED_MAX_BYTES: usize = 16 * 1024;
 pub(super) const WORK_BYTES: usize = 128 * 1024;
 pub(super) const ENCODER_BYTES: usize = 256 * 1024;
 /// How long to wait for a slot lock, which a script may hold for a long time.
-pub(super) const SLOT_PATIENCE: Duration = Duration::from_millis(1);
+pub(super) const SLOT_TIMEOUT: Duration = Duration::from_millis(1);
 /// After so many timeouts, busy slots are skipped immediately.
 const MAX_BLOCKED: usize = 20;
 
@@ -91,7 +91,7 @@ impl<'k> RandomStrings<'k> {
         let (db, before) = (&self.keyspace.dbs()[index], self.ends[..index].last().unwrap_or(&0));
         let (slot, _) = db.key_counts()?.locate_key(rank - before)?;
         let guard =
-            if self.blocked < MAX_BLOCKED { db.try_lock_for(slot, SLOT_PATIENCE) } else { db.try_lock(slot) };
+            if self.blocked < MAX_BLOCKED { db.try_lock_for(slot, SLOT_TIMEOUT) } else { db.try_lock(slot) };
         self.blocked += usize::from(guard.is_none());
         let entry = guard.as_ref()?.random(&mut self.rng)?;
         let (string, id) = (entry.compressible()?, hash(entry.key()).wrapping_add(index as u64));

@@ -166,9 +166,9 @@ impl Keyspace {
         saver: &Arc<dyn SlotSaver>,
         at_moment: impl FnOnce() -> R,
     ) -> Option<R> {
-        const PATIENCE: Duration = Duration::from_millis(1);
+        const TIMEOUT: Duration = Duration::from_millis(1);
         let used = || self.dbs().iter().filter(|db| db.used_cell(slot).is_some());
-        let guards: Vec<_> = used().map(|db| db.try_lock_for(slot, PATIENCE)).collect::<Option<_>>()?;
+        let guards: Vec<_> = used().map(|db| db.try_lock_for(slot, TIMEOUT)).collect::<Option<_>>()?;
         let moment = at_moment();
         // A command may have begun to use another database meanwhile.
         if used().count() != guards.len() {

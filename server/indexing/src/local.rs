@@ -17,7 +17,7 @@ pub(crate) const MAX_RETRIES: usize = 2;
 /// The number of hits read each time the gate is locked.
 const STEP_HITS: usize = 64;
 /// FT.INFO waits this long for pending changes.
-const STATS_PATIENCE_MS: u64 = 100;
+const STATS_TIMEOUT_MS: u64 = 100;
 
 impl ShardRequest for Request {
     const NAME: &str = "SEARCH";
@@ -251,7 +251,7 @@ impl SearchService {
 
     /// Returns an index's statistics, and the fraction of existing keys that have been scanned.
     pub fn stats_here(&self, live: &LiveIndex, access: IndexAccess) -> (Stats, f64) {
-        let result = self.catch_up(live, RequiredFields::All, None, access, &Deadline::after(STATS_PATIENCE_MS));
+        let result = self.catch_up(live, RequiredFields::All, None, access, &Deadline::after(STATS_TIMEOUT_MS));
         // Clients treat 1 as "fully indexed", so stay below it while earlier writes are still queued.
         let most = if result.is_ok() { 1.0 } else { 0.99 };
         (live.read(&|| false, Index::stats).unwrap_or_default(), live.scanned().min(most))

@@ -177,8 +177,8 @@ impl<'t> Link<'t> {
     }
 
     fn check_silence(&self) -> Result<(), Failure> {
-        let patience_ms = self.task.config.settings().repl_timeout_seconds as i64 * 1000;
-        if clock::steady_ms() - self.heard_ms > patience_ms { Err(Failure::Silence) } else { Ok(()) }
+        let timeout_ms = self.task.config.settings().repl_timeout_seconds as i64 * 1000;
+        if clock::steady_ms() - self.heard_ms > timeout_ms { Err(Failure::Silence) } else { Ok(()) }
     }
 
     /// Returns the next message other than ACK, if one has arrived.

@@ -17,8 +17,8 @@ pub struct Peer<'p> {
 }
 
 impl<'p> Peer<'p> {
-    pub fn new(socket: Socket, patience: &'p dyn TimeoutPolicy) -> Peer<'p> {
-        Peer { input: BufReader::with_capacity(READ_BYTES, BlockingSocket { socket, patience }) }
+    pub fn new(socket: Socket, timeout: &'p dyn TimeoutPolicy) -> Peer<'p> {
+        Peer { input: BufReader::with_capacity(READ_BYTES, BlockingSocket { socket, timeout }) }
     }
 
     pub fn socket(&self) -> &Socket {

@@ -26,11 +26,11 @@ impl<'a> Route<'a> {
     }
 
     /// Connects to the first address that accepts, or returns the last error. May block on DNS.
-    pub fn connect(&self, settings: &Settings, tls: &Tls, patience: &dyn TimeoutPolicy) -> io::Result<Socket> {
+    pub fn connect(&self, settings: &Settings, tls: &Tls, timeout: &dyn TimeoutPolicy) -> io::Result<Socket> {
         let source = Source::resolve(&settings.bind_source_addr).unwrap_or_default();
         let mut connected = Err(ErrorKind::NotFound.into());
         for address in source.order((self.host, self.port).to_socket_addrs()?) {
-            connected = source.connect(address, patience.left(Duration::ZERO)?.min(self.timeout));
+            connected = source.connect(address, timeout.left(Duration::ZERO)?.min(self.timeout));
             if connected.is_ok() {
                 break;
             }
@@ -41,7 +41,7 @@ impl<'a> Route<'a> {
         let stream = mio::net::TcpStream::from_std(stream);
         let Some(config) = tls.client(self.is_encrypted)? else { return Ok(Socket::Tcp(stream)) };
         let socket = Socket::tls(stream, TlsSession::client(&config, self.host)?);
-        let mut waiting = BlockingSocket { socket, patience };
+        let mut waiting = BlockingSocket { socket, timeout };
         waiting.repeat(PollFlags::POLLIN, |socket| Ok(socket.handshake()?.then_some(())))?;
         Ok(waiting.socket)
     }

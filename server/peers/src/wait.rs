@@ -39,7 +39,7 @@ pub fn is_temporary(error: &io::Error) -> bool {
 
 pub struct BlockingSocket<'p> {
     pub(crate) socket: Socket,
-    pub(crate) patience: &'p dyn TimeoutPolicy,
+    pub(crate) timeout: &'p dyn TimeoutPolicy,
 }
 
 impl BlockingSocket<'_> {
@@ -52,7 +52,7 @@ impl BlockingSocket<'_> {
         let started = clock::monotonic();
         loop {
             // Check the time before trying the operation, so that a stall of this process does not cause a timeout.
-            let left = self.patience.left(started.elapsed())?;
+            let left = self.timeout.left(started.elapsed())?;
             match step(&mut self.socket) {
                 Ok(Some(result)) => return Ok(result),
                 Err(error) if !is_temporary(&error) => return Err(error),
@@ -76,7 +76,7 @@ impl BlockingSocket<'_> {
 impl Read for BlockingSocket<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let len = self.repeat(PollFlags::POLLIN, |socket| socket.read(buffer).map(Some))?;
-        self.patience.note_read(len);
+        self.timeout.note_read(len);
         Ok(len)
     }
 }

@@ -32,8 +32,8 @@ impl Replication {
         self.master_io_ms.store(now_ms, Relaxed);
         self.unapplied_bytes.store(unapplied_bytes as u64, Relaxed);
         let has_part = unapplied_bytes > 0 || master.session().multi().is_some();
-        let patience_ms = if has_part && master.wait().is_none() { NEXT_PART_MS } else { 0 };
-        self.in_sync.applies_until_ms.store(now_ms + patience_ms, Relaxed);
+        let timeout_ms = if has_part && master.wait().is_none() { NEXT_PART_MS } else { 0 };
+        self.in_sync.applies_until_ms.store(now_ms + timeout_ms, Relaxed);
     }
 
     /// Whether this replica is receiving or running a write. A synchronous master waits for that, however long it takes.

@@ -296,7 +296,7 @@ impl SentinelMonitoring<'_> {
         if !was_holding {
             held_since_ms.store(now_ms, Relaxed);
         }
-        let is_overdue = now_ms - held_since_ms.load(Relaxed) >= RestartWait::PATIENCE_MS;
+        let is_overdue = now_ms - held_since_ms.load(Relaxed) >= RestartWait::TIMEOUT_MS;
         holds.set_overdue(watch.restart_wait(now_ms).filter(|_| is_overdue));
         holds.set_writes_held(HoldOwner::Sentinels, is_holding);
         match (was_holding, is_holding) {

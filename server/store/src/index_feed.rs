@@ -23,7 +23,7 @@ const STEP_KEYS: usize = 128;
 /// The limit on [`Document::growth_bytes`] queued per step, so that the scan never makes writers wait.
 const STEP_BYTES: usize = BEHIND_BYTES / 4;
 /// How long to wait for a slot lock, which a slow script may hold, or for a load to finish.
-const PATIENCE: Duration = Duration::from_millis(1);
+const TIMEOUT: Duration = Duration::from_millis(1);
 /// When memory is full, all indexes combined may lag by `maxmemory / LAG_DIVISOR` bytes. This applies both to deleted
 /// keys not yet freed and to new keys not yet indexed.
 const LAG_DIVISOR: u64 = 20;
@@ -229,7 +229,7 @@ impl Dataset {
         let no_exclusive = (access == IndexAccess::Background).then(|| self.gate.enter_background());
         if no_exclusive.is_some() && self.loading.is_alone() {
             drop(no_exclusive);
-            std::thread::sleep(PATIENCE);
+            std::thread::sleep(TIMEOUT);
             return None;
         }
         Some(work())
@@ -237,7 +237,7 @@ impl Dataset {
 
     /// Locks a slot of database 0. Returns `None` after a short timeout.
     pub fn lock_indexed(&self, slot: Slot) -> Option<SlotGuard<'_>> {
-        self.keyspace.dbs()[0].try_lock_for(slot, PATIENCE)
+        self.keyspace.dbs()[0].try_lock_for(slot, TIMEOUT)
     }
 
     /// Queues some existing keys, or one that has expired by `now_ms`. Returns false if there was nothing to do.

@@ -44,10 +44,10 @@ impl<'a, T> OrderedGuard<'a, T> {
         OrderedGuard { guard: mutex.lock(), _held: HeldLock::new(level) }
     }
 
-    /// Like [`OrderedGuard::new`], but gives up after `patience`.
-    pub(crate) fn try_for(level: Level, mutex: &'a Mutex<T>, patience: Duration) -> Option<OrderedGuard<'a, T>> {
+    /// Like [`OrderedGuard::new`], but gives up after `timeout`.
+    pub(crate) fn try_for(level: Level, mutex: &'a Mutex<T>, timeout: Duration) -> Option<OrderedGuard<'a, T>> {
         before_waiting(level);
-        Some(OrderedGuard { guard: mutex.try_lock_for(patience)?, _held: HeldLock::new(level) })
+        Some(OrderedGuard { guard: mutex.try_lock_for(timeout)?, _held: HeldLock::new(level) })
     }
 
     /// Releases the lock until `condition` is notified.

@@ -9,7 +9,7 @@ const SCHEMA: &str =
     "i SCHEMA text TEXT tags TAG SORTABLE n NUMERIC v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";
 const FIELDS: [(&str, &str); 4] = [("n", "5"), ("tags", "13,52"), ("text", "red dogs"), ("v", "abcd")];
 /// A pipeline can multiply its rows, so it is ended when it has asked for the time this often.
-const PATIENCE: usize = 100;
+const TIMEOUT: usize = 100;
 
 pub fn check(input: &[u8]) {
     if let Err(error) = reply(input) {
@@ -26,7 +26,7 @@ pub fn reply(input: &[u8]) -> Result<Vec<u8>, Error> {
     }
     let aggregation = Aggregation::parse(&definition, &args)?;
     let calls = Cell::new(0);
-    let is_late = &|| calls.replace(calls.get() + 1) > PATIENCE;
+    let is_late = &|| calls.replace(calls.get() + 1) > TIMEOUT;
     let shard = |fields: usize| {
         let (mut index, mut hash) = (Index::new(definition.clone(), 1), HashValue::new());
         hash.set_all(&FIELDS[..fields], &Default::default());

@@ -73,9 +73,9 @@ fn a_random_dataset_needs_the_predicted_memory_everywhere() {
     let (seed, megabytes) =
         (variable("BALAS_COMPRESSION_SEED", 1), variable("BALAS_COMPRESSION_MB", DEFAULT_MB));
     println!("BALAS_COMPRESSION_SEED={seed} BALAS_COMPRESSION_MB={megabytes}");
-    let patience = SOON * (1 + megabytes / DEFAULT_MB) as u32;
+    let timeout = SOON * (1 + megabytes / DEFAULT_MB) as u32;
     let wait_for_field =
-        |server: &Server, name, value: &str| wait_until(name, patience, || server.info(name) == value);
+        |server: &Server, name, value: &str| wait_until(name, timeout, || server.info(name) == value);
     let save = |server: &Server| {
         server.call(&["BGSAVE"]);
         wait_for_field(server, "rdb_bgsave_in_progress", "0");
@@ -91,7 +91,7 @@ fn a_random_dataset_needs_the_predicted_memory_everywhere() {
     let live_estimate = predict(&server.address());
 
     server.ok(&["CONFIG", "SET", "value-compression", "yes"]);
-    wait_until("the conversion begins", patience, || server.info_number("compression_strings") > 0);
+    wait_until("the conversion begins", timeout, || server.info_number("compression_strings") > 0);
     wait_for_field(&server, "compression_converting", "0");
     let original = counted_bytes(&server);
     assert!(original < plain * 2 / 3, "{original} of {plain} bytes");

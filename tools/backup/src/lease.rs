@@ -1,7 +1,7 @@
 //! Protects a backup from pruning during a restore, with an empty `in-use-TARGET-UNTIL` file next to the manifest.
 
 use crate::manifest::{self, hex};
-use crate::patience::unix_ms;
+use crate::timeout::unix_ms;
 use crate::storage::Location;
 use client::Address;
 use common::print_error;

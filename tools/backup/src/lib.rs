@@ -19,7 +19,7 @@
 
 pub mod args;
 pub mod index_info;
-mod patience;
+mod timeout;
 mod deployment;
 mod storage;
 mod gzip;
@@ -65,7 +65,7 @@ pub fn run(args: &Backup) -> Result<(), Error> {
     if args.list {
         return series::list(&directory, name, args.json);
     }
-    let own = directory.join(&series::name_at(patience::unix_ms()));
+    let own = directory.join(&series::name_at(timeout::unix_ms()));
     if args.dated {
         save::run(args, &own).inspect_err(|_| own.remove_if_empty())?;
     } else if args.saves() {
@@ -94,7 +94,7 @@ fn verify(directory: &Location, is_json: bool) -> Result<(), Error> {
     if !is_json {
         print_line!("{}", archive.description());
     }
-    let all = Selection { db: None, slots: SlotSet::all(), pattern: None, now_ms: patience::unix_ms() };
+    let all = Selection { db: None, slots: SlotSet::all(), pattern: None, now_ms: timeout::unix_ms() };
     let contents = Contents::verify(&archive, &all)?;
     if let Some(manifest) = archive.manifest.as_ref().filter(|manifest| manifest.lacks_slots()) {
         let missing = protocol::SLOT_COUNT - manifest.slot_count;

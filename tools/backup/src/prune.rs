@@ -1,7 +1,7 @@
 //! Deletes old backups, and releases those that are held.
 
 use crate::args::Retention;
-use crate::patience::{self, unix_ms};
+use crate::timeout::{self, unix_ms};
 use crate::policy::{ACCEPTED, Entry, HELD, Series};
 use crate::storage::if_found;
 use crate::{lease, manifest, series};
@@ -40,7 +40,7 @@ pub(crate) fn run(all: &[Series], retention: Retention, consent: ConfirmOptions)
     aftermath::set("Some old backups may remain or be partly deleted. 'balas backup prune' deletes them.");
     let mut failures = Vec::new();
     for entry in old {
-        patience::check_signal()?;
+        timeout::check_signal()?;
         match delete(entry) {
             Ok(true) => (deleted, kept) = (deleted + 1, kept - usize::from(entry.is_complete())),
             Ok(false) => {}

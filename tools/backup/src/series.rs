@@ -2,7 +2,7 @@
 
 use crate::archive::Archive;
 use crate::manifest::{self, Manifest};
-use crate::patience::{self, unix_ms};
+use crate::timeout::{self, unix_ms};
 use crate::policy::{self, Entry, Series};
 use crate::storage::{Listing, Location, UNFINISHED, if_found};
 use client::printable;
@@ -62,7 +62,7 @@ fn read_all(directory: &Location, name: Option<&str>) -> Result<(Vec<Series>, Ve
         let found = in_parallel(names, |name| {
             let location = directory.join(name);
             let entry = if_found(location.list().and_then(|listing| read_entry(name, &location, &listing)));
-            patience::check_signal().map(|()| (name, location, entry))
+            timeout::check_signal().map(|()| (name, location, entry))
         })?;
         for (name, location, entry) in found {
             match entry {

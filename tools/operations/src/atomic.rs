@@ -323,11 +323,11 @@ impl Migration {
         };
         let now_ms = self.watch.elapsed_ms();
         if export.is_handing_over()
-            && now_ms - *self.hand_over_began_ms.get_or_insert(now_ms) >= steady::PATIENCE_MS
+            && now_ms - *self.hand_over_began_ms.get_or_insert(now_ms) >= steady::TIMEOUT_MS
         {
             let waited_for =
                 format!("{} to hand its slots over to {}", source.node.address, target.node.address);
-            return Err(Error::TimedOut { waited_for, waited_s: steady::PATIENCE_MS / 1000 });
+            return Err(Error::TimedOut { waited_for, waited_s: steady::TIMEOUT_MS / 1000 });
         }
         if now_ms >= self.progress_due_ms {
             match self.sent_keys(source, target) {

@@ -51,7 +51,7 @@ pub fn persist(
         }
         failures += 1;
         pause(failures * BACKOFF_MS, mover.interrupt)?;
-        steady::wait_until(cluster, steady::PATIENCE_MS, mover.interrupt, steady::obstacle)?;
+        steady::wait_until(cluster, steady::TIMEOUT_MS, mover.interrupt, steady::obstacle)?;
     }
 }
 
@@ -104,7 +104,7 @@ fn repair(cluster: &mut Cluster, slots: &[u16], mover: &mut SlotMover<'_>) -> Re
         &plans,
         &mut SlotMover { approval: mover.approval, options, interrupt: mover.interrupt, observer: &mut observer },
     )?;
-    steady::wait_until(cluster, steady::PATIENCE_MS, mover.interrupt, steady::obstacle)
+    steady::wait_until(cluster, steady::TIMEOUT_MS, mover.interrupt, steady::obstacle)
 }
 
 /// Moves the slots that their targets do not own.

@@ -10,7 +10,7 @@ use survey::table::plural;
 use survey::{Error, Interrupt};
 
 /// Enough for a failover with the default `cluster-node-timeout`, and a second election.
-pub const PATIENCE_MS: u64 = 60_000;
+pub const TIMEOUT_MS: u64 = 60_000;
 const PAUSE_MAX_MS: u64 = 500;
 
 /// Reloads the cluster until `obstacle` returns nothing. After the timeout, the error contains its last text.

@@ -155,17 +155,17 @@ impl Survey {
         }
     }
 
-    /// Queries all nodes, including newly discovered ones. Returns when they have answered or `patience` has elapsed.
+    /// Queries all nodes, including newly discovered ones. Returns when they have answered or `timeout` has elapsed.
     /// One second is enough to detect an unresponsive node within the same poll.
-    pub fn poll(&mut self, request: &Request, patience: Duration) -> Overview {
-        self.ask_all(request, patience);
+    pub fn poll(&mut self, request: &Request, timeout: Duration) -> Overview {
+        self.ask_all(request, timeout);
         let used: BTreeSet<&Address> = self.layout.members().filter_map(|m| m.target.as_ref()).collect();
         self.targets.retain(|address, _| used.contains(address) || *address == self.seed);
         self.overview(request)
     }
 
-    fn ask_all(&mut self, request: &Request, patience: Duration) {
-        let deadline_ms = self.clock.elapsed_ms().saturating_add(patience.as_millis() as u64);
+    fn ask_all(&mut self, request: &Request, timeout: Duration) {
+        let deadline_ms = self.clock.elapsed_ms().saturating_add(timeout.as_millis() as u64);
         self.receive(BTreeSet::new(), deadline_ms);
         let mut asked = BTreeSet::new();
         loop {

@@ -16,13 +16,13 @@ use client::{Address, Auth, Client, Info};
 use std::time::Duration;
 
 /// The overall deadline, for nodes that keep sending data and so never hit a read timeout.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 impl Survey {
     /// Fails if the first node does not answer.
     fn take(seed: &Address, logins: Logins, scope: Scope) -> Result<Survey, Error> {
         let mut survey = Survey::with_scope(seed.clone(), logins, scope);
-        survey.ask_all(&Request::default(), PATIENCE);
+        survey.ask_all(&Request::default(), TIMEOUT);
         answer(&survey.targets, seed)?;
         Ok(survey)
     }
@@ -44,7 +44,7 @@ impl Survey {
         pause(INTERVAL_MIN_MS, &Interrupt::default())?;
         self.targets.values_mut().for_each(Target::forget_answer);
         (self.discovery, self.layout) = (Discovery::default(), Layout::default());
-        self.ask_all(&Request::default(), PATIENCE);
+        self.ask_all(&Request::default(), TIMEOUT);
         answer(&self.targets, &self.seed)?;
         Ok(self)
     }

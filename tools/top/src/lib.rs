@@ -31,7 +31,7 @@ use std::time::Duration;
 use survey::{Kind, Survey};
 
 /// How long a poll waits for nodes.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
 enum Error {
@@ -64,7 +64,7 @@ fn show(args: &Top) -> Result<(), Error> {
     let mut survey = Survey::with_logins(args.node.clone(), args.login.load()?);
     let request = views::request(args.view, None);
     let first = loop {
-        let overview = survey.poll(&request, PATIENCE);
+        let overview = survey.poll(&request, TIMEOUT);
         match survey.seed_error() {
             _ if overview.kind != Kind::Unknown => break overview,
             None => {}
@@ -74,13 +74,13 @@ fn show(args: &Top) -> Result<(), Error> {
                 return Err(Error::FirstNode { address: args.node.clone(), reason: error.to_string() });
             }
         }
-        std::thread::sleep(PATIENCE / 10);
+        std::thread::sleep(TIMEOUT / 10);
     };
     if is_live {
-        live::run(args, survey, first, PATIENCE).map_err(Error::Terminal)
+        live::run(args, survey, first, TIMEOUT).map_err(Error::Terminal)
     } else {
         std::thread::sleep(args.interval);
-        once::print(args, &survey.poll(&request, PATIENCE)).map_err(Error::Output)
+        once::print(args, &survey.poll(&request, TIMEOUT)).map_err(Error::Output)
     }
 }
 

@@ -30,7 +30,7 @@ enum Poll {
     TrackKeys,
 }
 
-pub(crate) fn run(args: &Top, survey: Survey, first: Overview, patience: Duration) -> io::Result<()> {
+pub(crate) fn run(args: &Top, survey: Survey, first: Overview, timeout: Duration) -> io::Result<()> {
     let mut app = App::new(args.node.to_string(), args.view, first);
     let has_colours = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let (sender, messages) = mpsc::sync_channel(MESSAGES_MAX);
@@ -38,7 +38,7 @@ pub(crate) fn run(args: &Top, survey: Survey, first: Overview, patience: Duratio
     forward_signals(sender.clone())?;
     let mut terminal = Terminal::take()?;
     forward_input(sender.clone())?;
-    let poller = Poller { survey, request: app.request(), interval: args.interval, patience };
+    let poller = Poller { survey, request: app.request(), interval: args.interval, timeout };
     thread::Builder::new().name("poller".into()).spawn(move || poller.run(&wanted_polls, &sender))?;
     loop {
         terminal.draw(|buffer| screen::draw(&mut app, buffer, has_colours))?;
@@ -93,7 +93,7 @@ struct Poller {
     survey: Survey,
     request: Request,
     interval: Duration,
-    patience: Duration,
+    timeout: Duration,
 }
 
 impl Poller {
@@ -110,7 +110,7 @@ impl Poller {
                 Err(RecvTimeoutError::Timeout) => self.interval,
                 Err(RecvTimeoutError::Disconnected) => return,
             };
-            let overview = Box::new(self.survey.poll(&self.request, self.patience));
+            let overview = Box::new(self.survey.poll(&self.request, self.timeout));
             if sender.send(Message::Polled(overview, self.request.clone())).is_err() {
                 return;
             }

@@ -369,7 +369,7 @@ impl Machine {
             outsider_since_ms: None,
             stored: None,
             false_failovers: self.my_set().map_or(0, |set| set.false_failovers),
-            suspect: predecessor.map(|old| (old, cx.steady_ms + 2 * self.patience_ms())),
+            suspect: predecessor.map(|old| (old, cx.steady_ms + 2 * self.timeout_ms())),
             began_unix_ms: cx.now_ms,
             calm_since_ms: cx.steady_ms,
         });

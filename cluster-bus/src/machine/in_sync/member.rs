@@ -203,12 +203,12 @@ impl Machine {
 
     /// Returns the time since the master's last beat, or `None` if the timeout has not been reached.
     pub(crate) fn master_silent_ms(&self) -> Option<i64> {
-        Some(self.in_sync.watch.silent_ms).filter(|silent_ms| *silent_ms >= self.patience_ms())
+        Some(self.in_sync.watch.silent_ms).filter(|silent_ms| *silent_ms >= self.timeout_ms())
     }
 
     /// Returns how long the master may be silent before it counts as failed. The timeout grows after unnecessary
     /// failovers.
-    pub(super) fn patience_ms(&self) -> i64 {
+    pub(super) fn timeout_ms(&self) -> i64 {
         let doublings = self.my_set().map_or(0, |set| set.false_failovers.saturating_sub(1).min(4));
         (SILENCE_MS << doublings).min(self.config.node_timeout_ms.max(SILENCE_MS))
     }

@@ -200,7 +200,7 @@ pub(super) fn rewrite_file(server: &Server, file: &Path) -> io::Result<()> {
 /// Runs [`rewrite_file`] on another thread, and waits only briefly for it. A slow disk must not delay a promoted
 /// server's reply to its Sentinel, because no master accepts writes until then.
 fn rewrite_in_background(server: &Arc<Server>, file: &Path) -> io::Result<()> {
-    const PATIENCE: Duration = Duration::from_millis(500);
+    const TIMEOUT: Duration = Duration::from_millis(500);
     let server = server.clone();
     let file = file.to_owned();
     let (done, result) = mpsc::channel();
@@ -208,7 +208,7 @@ fn rewrite_in_background(server: &Arc<Server>, file: &Path) -> io::Result<()> {
         .name("rewrite".into())
         .spawn(move || done.send(rewrite_file(&server, &file)))?;
     result
-        .recv_timeout(PATIENCE)
+        .recv_timeout(TIMEOUT)
         .unwrap_or_else(|_| Err(io::Error::other("the disk is slow, so it continues in the background")))
 }
 

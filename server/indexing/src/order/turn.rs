@@ -6,7 +6,7 @@ use persistence::index_catalog::Catalog;
 use std::collections::BTreeMap;
 
 /// A change waits this long for its turn.
-const PATIENCE_MS: i64 = 5000;
+const TIMEOUT_MS: i64 = 5000;
 
 /// What the master must do next. Each variant links to the method that accepts its result.
 pub(crate) enum Action {
@@ -167,7 +167,7 @@ impl CatalogChange {
     pub(crate) fn ended(&mut self, confirmations: usize, now_ms: i64) -> Action {
         debug_assert!(confirmations <= self.granting.len());
         match std::mem::take(&mut self.phase) {
-            Phase::Yielding(SearchError::Unsettled) if now_ms - self.began_ms <= PATIENCE_MS => Action::Start,
+            Phase::Yielding(SearchError::Unsettled) if now_ms - self.began_ms <= TIMEOUT_MS => Action::Start,
             Phase::Yielding(error) | Phase::Ending(Err(error)) => Action::Finish(Err(error)),
             Phase::Ending(Ok(())) if self.is_majority(confirmations) => Action::Finish(Ok(())),
             Phase::Ending(Ok(())) => Action::Finish(Err(SearchError::Unconfirmed)),

@@ -36,7 +36,7 @@ const SILENT_POLL: Duration = Duration::from_millis(20);
 const BUS_LATE_MS: i64 = 500;
 /// How long clients are still served during a stall if Sentinels monitor this node. In a cluster, this is the lower
 /// bound.
-const MIN_PATIENCE_MS: i64 = 1000;
+const MIN_TIMEOUT_MS: i64 = 1000;
 /// Clients are also paused once this many bytes of published messages are queued for the silent bus.
 const UNSENT_MAX_BYTES: u64 = 64 << 20;
 
@@ -149,9 +149,9 @@ impl Stalls {
         let mut state = self.state.lock();
         let now_ms = clock::steady_ms();
         let stall = self.longest();
-        let patience_ms = stall.and_then(|_| self.patience_ms());
+        let timeout_ms = stall.and_then(|_| self.timeout_ms());
         let (service, stall) =
-            state.policy.decide(&Sample { now_ms, stall, progress: self.progress(), patience_ms });
+            state.policy.decide(&Sample { now_ms, stall, progress: self.progress(), timeout_ms });
         self.checked_ms.store(now_ms, Relaxed);
         let had_withdrawn = self.service() >= ServiceLevel::Withdrawn;
         self.service.store(service);
@@ -188,15 +188,15 @@ impl Stalls {
     }
 
     /// Returns how long clients are still served during a stall, or `None` if no other node could take over.
-    fn patience_ms(&self) -> Option<i64> {
-        let Some(cluster) = &self.cluster else { return self.has_sentinels().then_some(MIN_PATIENCE_MS) };
+    fn timeout_ms(&self) -> Option<i64> {
+        let Some(cluster) = &self.cluster else { return self.has_sentinels().then_some(MIN_TIMEOUT_MS) };
         if !can_be_replaced(&cluster.routing()) {
             return None;
         }
         if self.service() != ServiceLevel::Normal && BUS.bytes() > UNSENT_MAX_BYTES {
             return Some(0);
         }
-        Some(self.node_timeout_ms().max(MIN_PATIENCE_MS))
+        Some(self.node_timeout_ms().max(MIN_TIMEOUT_MS))
     }
 
     fn node_timeout_ms(&self) -> i64 {

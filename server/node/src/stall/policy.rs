@@ -49,7 +49,7 @@ pub(super) struct Sample {
     /// A number that changes while slow work advances.
     pub progress: u64,
     /// How long clients are still served during a stall. `None` if no other node could take over.
-    pub patience_ms: Option<i64>,
+    pub timeout_ms: Option<i64>,
 }
 
 #[derive(Default)]
@@ -65,7 +65,7 @@ struct CurrentStall {
     since_ms: i64,
     /// The lowest timeout sampled during this stall. Sentinels and replicas may disconnect, but can still fail this
     /// node over.
-    patience_ms: Option<i64>,
+    timeout_ms: Option<i64>,
 }
 
 impl Policy {
@@ -84,14 +84,14 @@ impl Policy {
             Some(_) => sample.now_ms,
             None => sampled.since_ms,
         };
-        let earlier_patience_ms = previous.and_then(|previous| previous.patience_ms);
-        let patience_ms = earlier_patience_ms.into_iter().chain(sample.patience_ms).min();
-        self.current = Some(CurrentStall { sampled, since_ms, patience_ms });
+        let earlier_timeout_ms = previous.and_then(|previous| previous.timeout_ms);
+        let timeout_ms = earlier_timeout_ms.into_iter().chain(sample.timeout_ms).min();
+        self.current = Some(CurrentStall { sampled, since_ms, timeout_ms });
         let stalled_ms = sample.now_ms - since_ms;
-        let service = match patience_ms {
+        let service = match timeout_ms {
             None => ServiceLevel::Normal,
             Some(_) if stalled_ms < GRACE_MS => ServiceLevel::Normal,
-            Some(patience_ms) if stalled_ms < patience_ms => ServiceLevel::Silent,
+            Some(timeout_ms) if stalled_ms < timeout_ms => ServiceLevel::Silent,
             Some(_) if sampled.cause == StallCause::DiskFailed => ServiceLevel::Gone,
             Some(_) => ServiceLevel::Withdrawn,
         };
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     fn sample(now_ms: i64, cause: StallCause, since_ms: i64) -> Sample {
-        Sample { now_ms, stall: Some(Stall { cause, since_ms }), progress: 0, patience_ms: Some(2000) }
+        Sample { now_ms, stall: Some(Stall { cause, since_ms }), progress: 0, timeout_ms: Some(2000) }
     }
 
     fn services<const N: usize>(samples: [Sample; N]) -> [ServiceLevel; N] {
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn a_node_withdraws_only_if_somebody_could_replace_it_during_the_stall() {
-        let alone = |now_ms| Sample { patience_ms: None, ..sample(now_ms, StallCause::Disk, 0) };
+        let alone = |now_ms| Sample { timeout_ms: None, ..sample(now_ms, StallCause::Disk, 0) };
         assert_eq!(services([alone(300), alone(9000)]), [Normal; 2]);
         assert_eq!(services([sample(300, StallCause::Disk, 0), alone(9000)]), [Silent, Withdrawn]);
     }

@@ -249,8 +249,8 @@ impl Master {
         let down_after_ms = profile.options.down_after_ms;
 
         // A master that keeps reporting itself as a replica counts as down.
-        let patience_ms = down_after_ms.saturating_add(2 * cx.timing.info_ms);
-        let wrong_role = wrong_role_since_ms.is_some_and(|since_ms| now_ms - since_ms > patience_ms);
+        let timeout_ms = down_after_ms.saturating_add(2 * cx.timing.info_ms);
+        let wrong_role = wrong_role_since_ms.is_some_and(|since_ms| now_ms - since_ms > timeout_ms);
         let restart_failed = self.restarted_ms.is_some_and(|at_ms| {
             now_ms - at_ms > profile.options.reboot_down_after_ms && profile.options.reboot_down_after_ms > 0
         });

@@ -16,7 +16,7 @@ use threads::Loading;
 const ITEMS_PER_CHECK: u32 = 16;
 /// A loader converts for so long at each check. A master disconnects a replica that reads nothing, or confirms nothing after its load.
 const LOADER_TIME_SLICE: Duration = Duration::from_millis(10);
-const REPLICA_PATIENCE: Duration = Duration::from_secs(5);
+const REPLICA_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum LoadedItem {
@@ -96,7 +96,7 @@ impl Dataset {
         }
         self.compress_edited_strings(i64::MAX);
         let (mut guard, began) = (self.compression_state_of(keyspace), clock::monotonic());
-        let has_time = || !self.is_replica() || began.elapsed() < REPLICA_PATIENCE;
+        let has_time = || !self.is_replica() || began.elapsed() < REPLICA_TIMEOUT;
         let mut worker = Worker::new(self, keyspace, &mut guard);
         worker.try_loaded_dictionary();
         let (metrics, has_dictionary) = (worker.metrics(), worker.upkeep.loaded_dictionary.is_some());

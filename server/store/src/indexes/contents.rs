@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 /// How long a thread waits for a lock before it rechecks its deadline.
-const PATIENCE: Duration = Duration::from_millis(10);
+const TIMEOUT: Duration = Duration::from_millis(10);
 /// The maximum number of changes applied in one batch.
 const BATCH: usize = 32;
 /// A batch also ends when its total [`Document::growth_bytes`] exceeds this.
@@ -177,7 +177,7 @@ impl IndexContents {
         if !self.queue.lock().has_pending(count) {
             return false;
         }
-        let Some(applying) = self.applying.try_lock_for(PATIENCE) else { return true };
+        let Some(applying) = self.applying.try_lock_for(TIMEOUT) else { return true };
         let mut bytes = 0;
         let mut stopwatch = Stopwatch::new(&self.merge_shares);
         let graph_work = |index: &Index| (index.unlinked_vectors(), index.orphan_bytes());
@@ -287,7 +287,7 @@ impl IndexContents {
     /// which a graph update may hold.
     pub fn read<R>(&self, is_late: &dyn Fn() -> bool, work: impl FnOnce(&Index) -> R) -> Option<R> {
         let index = loop {
-            match self.index.try_lock_for(PATIENCE) {
+            match self.index.try_lock_for(TIMEOUT) {
                 None if !is_late() => {}
                 result => break result?.clone(),
             }

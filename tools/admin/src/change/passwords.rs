@@ -7,7 +7,7 @@
 
 use super::directives;
 use super::nodes::{Node, Nodes, sentinel_users};
-use super::stages::{PATIENCE_MS, Stage, Step};
+use super::stages::{TIMEOUT_MS, Stage, Step};
 use client::{Auth, Client, Info};
 use survey::clock::wait_for;
 use survey::sentinel::{address_of, has_flag};
@@ -215,7 +215,7 @@ fn user_for_master(nodes: &mut Nodes, sentinel: usize, master: &str) -> Result<O
     let mut server = Client::open(&address_of(&entry), &auth)?;
     let condition =
         format!("{} to log in to {master}. If its password is wrong, use SENTINEL SET", sentinel.address);
-    wait_for(&condition, PATIENCE_MS, &Interrupt::default(), || {
+    wait_for(&condition, TIMEOUT_MS, &Interrupt::default(), || {
         Ok(sentinel_users(&mut server)?
             .into_iter()
             .find(|(start, _)| id.starts_with(start))

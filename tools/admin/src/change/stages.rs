@@ -13,7 +13,7 @@ use survey::table::plural;
 use survey::{Error, Interrupt, Logins, prompt};
 
 /// How long to wait for a change to take effect, for example for a library to reach a replica.
-pub(super) const PATIENCE_MS: u64 = 30_000;
+pub(super) const TIMEOUT_MS: u64 = 30_000;
 
 type Check = Box<dyn Fn(&mut Node) -> Result<bool, Error>>;
 
@@ -210,7 +210,7 @@ fn apply(node: &mut Node, step: &Step, interrupt: &Interrupt) -> Result<(), Step
         return Err(StepFailure::Undone(error.into()));
     }
     let address = node.address.clone();
-    let waited = wait_for("the change", PATIENCE_MS, interrupt, || Ok((step.is_done)(node)?.then_some(())));
+    let waited = wait_for("the change", TIMEOUT_MS, interrupt, || Ok((step.is_done)(node)?.then_some(())));
     waited.map_err(|error| match error {
         Error::Node(_) => StepFailure::Unknown(error),
         _ => StepFailure::Unknown(Error::Unhealthy(format!("{address}: {error}"))),

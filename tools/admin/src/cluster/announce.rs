@@ -9,7 +9,7 @@ use common::approval::{LossPermit, Plan};
 use common::print_line;
 use local::dir::{Deployment, DeploymentDir, Role};
 use operations::cluster::Member;
-use operations::steady::PATIENCE_MS;
+use operations::steady::TIMEOUT_MS;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use survey::clock::wait_for;
@@ -55,7 +55,7 @@ pub(super) fn run(args: &Announce, interrupt: &Interrupt) -> Result<(), Error> {
         )?;
     }
     for member in &mut members {
-        wait_for("all nodes to learn the new addresses", PATIENCE_MS, interrupt, || {
+        wait_for("all nodes to learn the new addresses", TIMEOUT_MS, interrupt, || {
             member.refresh()?;
             let is_known = |(id, &port): (&String, &u16)| {
                 // A node that has been removed from the cluster still has its directory.

@@ -118,7 +118,7 @@ impl<'a> ClusterOperation<'a> {
 
     /// Waits until `obstacle` returns nothing. Prints the reason if that takes more than a moment.
     pub(super) fn wait(&mut self, obstacle: fn(&mut Cluster) -> Option<String>) -> Result<(), Error> {
-        self.wait_at_most(steady::PATIENCE_MS, obstacle)
+        self.wait_at_most(steady::TIMEOUT_MS, obstacle)
     }
 
     pub(super) fn wait_at_most(

@@ -28,7 +28,7 @@ pub(super) fn run(changer: &mut ClusterOperation<'_>, name: &str) -> Result<(), 
     })?;
     let is_other_shard_lost = !Outage::of(&mut changer.cluster)?.shards.is_empty();
     if !is_other_shard_lost {
-        changer.wait_at_most(steady::PATIENCE_MS, |cluster| not_serving(cluster, &id))?;
+        changer.wait_at_most(steady::TIMEOUT_MS, |cluster| not_serving(cluster, &id))?;
     }
     let cluster = &mut changer.cluster;
     let others = holders(cluster, &peers);

@@ -62,7 +62,7 @@ pub(super) fn run(args: &Recover) -> Result<(), Error> {
         }
         let losses = losses(&outage, &named);
         takeover::promote(&mut changer.cluster, &current, outage.can_elect(), &losses, &approval, interrupt)?;
-        changer.wait_at_most(steady::PATIENCE_MS, |cluster| unsettled(cluster, &current))?;
+        changer.wait_at_most(steady::TIMEOUT_MS, |cluster| unsettled(cluster, &current))?;
     }
     conclude(changer, &outage)
 }

@@ -32,14 +32,14 @@ pub(super) fn run(command: ResizeCommand, interrupt: &Interrupt) -> Result<(), E
 fn add_node(args: &AddNode, interrupt: &Interrupt) -> Result<(), Error> {
     let changer = &mut ClusterOperation::connect(&args.change, interrupt)?;
     require_one_node(&args.node, &changer.cluster.auth)?;
-    changer.wait_at_most(steady::PATIENCE_MS, steady::handshake_of(&args.node, &changer.cluster.auth)?)?;
+    changer.wait_at_most(steady::TIMEOUT_MS, steady::handshake_of(&args.node, &changer.cluster.auth)?)?;
     finish_meeting(changer, &args.node)?;
     if args.replica {
         changer.wait(steady::obstacle)?;
         let id = Member::connect_checked(&args.node, &changer.cluster.auth)?.node.id;
         // After the timeout, the missing node counts as lost.
         changer
-            .wait_at_most(steady::PATIENCE_MS, |cluster| doubt_about_master(cluster, &id))
+            .wait_at_most(steady::TIMEOUT_MS, |cluster| doubt_about_master(cluster, &id))
             .or_else(|_| interrupt.check())?;
     }
     changer.prepare()?;

@@ -40,7 +40,7 @@ pub(super) fn run(args: &Restart, interrupt: &Interrupt) -> Result<(), Error> {
     let only = args.only.iter().map(|name| Ok(changer.require(name)?.id.clone()));
     let only: Vec<String> = only.collect::<Result<_, Error>>()?;
     let timeout_ms = args.timeout * 1000;
-    changer.wait_at_most(timeout_ms.min(steady::PATIENCE_MS), handover::obstacle)?;
+    changer.wait_at_most(timeout_ms.min(steady::TIMEOUT_MS), handover::obstacle)?;
     let mut nodes: Vec<Node> =
         changer.cluster.nodes().filter(|node| only.is_empty() || only.contains(&node.id)).cloned().collect();
     nodes.sort_by_key(|node| (node.is_master(), node.address.clone()));

@@ -56,7 +56,7 @@ pub(super) fn run(changer: &mut ClusterOperation<'_>) -> Result<(), Error> {
     let Some(_) = plan.approve_briefly(&LossPermit::default(), changer.consent)? else { return Ok(()) };
     for (old, new) in handovers() {
         print_line!("{}", step(old, new));
-        replace(changer, old, new, steady::PATIENCE_MS)?;
+        replace(changer, old, new, steady::TIMEOUT_MS)?;
     }
     print_line!("The masters are spread as evenly as failovers allow.");
     machines::warnings(&known_view(changer)).iter().for_each(|warning| print_line!("  WARNING: {warning}"));

@@ -46,7 +46,7 @@ impl Runner<'_, '_> {
         if self.changer.cluster.members.is_empty() {
             return Ok(());
         }
-        self.changer.wait_at_most(steady::PATIENCE_MS, |cluster| {
+        self.changer.wait_at_most(steady::TIMEOUT_MS, |cluster| {
             let differs =
                 cluster.members.iter().find(|member| member.view.by_id(id).is_some() == has_left)?;
             Some(format!(
@@ -132,7 +132,7 @@ impl Runner<'_, '_> {
                 print_line!(
                     "{address} gets its slots. If this is interrupted, run add-node for that master instead."
                 );
-                changer.wait_at_most(steady::PATIENCE_MS, |cluster| {
+                changer.wait_at_most(steady::TIMEOUT_MS, |cluster| {
                     let master = cluster.successor(id)?;
                     let is_lacking = cluster.members[master].lacks_replicas();
                     is_lacking.then(|| format!("{address} has too few in-sync replicas"))
@@ -177,7 +177,7 @@ fn prepare_to_join(
 fn wait_for_data(changer: &mut ClusterOperation<'_>, replica: &Address) -> Result<(), Error> {
     loop {
         let mut is_syncing = false;
-        let outcome = changer.wait_at_most(steady::PATIENCE_MS, |cluster| {
+        let outcome = changer.wait_at_most(steady::TIMEOUT_MS, |cluster| {
             let info = Client::open(replica, &cluster.auth).and_then(|mut client| client.info());
             is_syncing = info.as_ref().is_ok_and(|info| info.text("master_sync_in_progress") == "1");
             match info {

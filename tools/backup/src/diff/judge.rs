@@ -4,7 +4,7 @@ use super::args::Args;
 use super::progress::Progress;
 use super::report::{NAMES, Report};
 use super::side::{Side, clocks};
-use crate::patience::{sleep, unix_ms};
+use crate::timeout::{sleep, unix_ms};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 use records::{Mismatch, CompareRules, Stage, SuspectKey, Verdict};

@@ -20,7 +20,7 @@ mod side;
 pub use args::Args;
 
 use crate::deployment::Kind;
-use crate::patience::sleep;
+use crate::timeout::sleep;
 use crate::scanning::Node;
 use args::SideSettings;
 use common::parallel::in_parallel;

@@ -4,7 +4,7 @@ use super::args::{Args, SideSettings};
 use super::definitions::Definitions;
 use super::progress::Progress;
 use crate::deployment::{Deployment, Kind, Layout};
-use crate::patience::{RetryDeadline, sleep};
+use crate::timeout::{RetryDeadline, sleep};
 use crate::save::owners::{self, SlotOwnership};
 use crate::scanning::{AbortFlag, Node, check_layout, in_few_threads};
 use client::{Client, printable};
@@ -106,14 +106,14 @@ impl Servers {
         &mut self,
         mut step: impl FnMut(&mut Servers) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let mut patience = RetryDeadline::new(self.wait_s);
+        let mut timeout = RetryDeadline::new(self.wait_s);
         loop {
             let error = match self.connect().and_then(|()| step(self)) {
                 Ok(result) => return Ok(result),
                 Err(error) => error,
             };
             self.disconnect();
-            patience.wait(error)?;
+            timeout.wait(error)?;
         }
     }
 
@@ -141,9 +141,9 @@ impl Servers {
 
     /// Reads all keys. Begins again if a scan may have missed some, because they have moved or a node was replaced.
     pub(super) fn read(&mut self, scope: &Scope, progress: &Progress) -> Result<Vec<KeySummaries>, Error> {
-        let mut patience = RetryDeadline::new(self.wait_s);
+        let mut timeout = RetryDeadline::new(self.wait_s);
         let mut scans = 0;
-        patience.bar = progress.bar.clone();
+        timeout.bar = progress.bar.clone();
         loop {
             let mut has_read = false;
             let error = match self.connect().and_then(|()| self.scan(scope, progress, &mut has_read)) {
@@ -154,12 +154,12 @@ impl Servers {
             progress.abort.check()?;
             scans += usize::from(has_read);
             if !has_read {
-                patience.wait(error)?;
+                timeout.wait(error)?;
             } else if scans == SCANS_MAX || !error.is_temporary() || self.wait_s == 0 {
                 return Err(error);
             } else {
                 progress.bar.suspend(|| print_line!("Reading {} again: {error}", self.deployment.seed));
-                patience.renew();
+                timeout.renew();
                 sleep(RESCAN_PAUSE_MS);
             }
         }

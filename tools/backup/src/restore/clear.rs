@@ -4,7 +4,7 @@
 use super::Job;
 use super::checkpoint::Checkpoint;
 use super::target::{Master, Target};
-use crate::patience::sleep;
+use crate::timeout::sleep;
 use client::Info;
 use common::approval::{Approval, Effect};
 use common::parallel::in_parallel;

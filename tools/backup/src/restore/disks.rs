@@ -1,7 +1,7 @@
 //! Waits for the masters to persist the restored data. After FLUSHALL, the RDB file is empty until the next save.
 
 use super::target::{Master, Target};
-use crate::patience::sleep;
+use crate::timeout::sleep;
 use client::{Info, RestoreState};
 use common::print_error;
 use survey::Error;

@@ -35,7 +35,7 @@ pub(super) fn run(
     if job.mode == Mode::Merge {
         job.require(target, Effect::Overwrite, approval)?;
     }
-    target.patience.bar = progress::of_keys("restoring", job.contents.keys).with_position(checkpoint.keys);
+    target.timeout.bar = progress::of_keys("restoring", job.contents.keys).with_position(checkpoint.keys);
     let done = checkpoint.done;
     let batch = Batch::default();
     let payload = Vec::new();
@@ -52,7 +52,7 @@ pub(super) fn run(
         })?;
         loader.drain()
     });
-    target.patience.bar = ProgressBar::hidden();
+    target.timeout.bar = ProgressBar::hidden();
     result
 }
 
@@ -102,7 +102,7 @@ impl Loader<'_> {
     fn note_done(&mut self, last: Position, keys: u64, bytes: usize) -> Result<(), Error> {
         (self.checkpoint.done, self.checkpoint.keys) = (last, self.checkpoint.keys + keys);
         self.checkpoint.write(self.target)?;
-        self.target.patience.bar.inc(keys);
+        self.target.timeout.bar.inc(keys);
         self.unreplicated_bytes += bytes;
         if self.unreplicated_bytes >= UNREPLICATED_BYTES_MAX {
             self.unreplicated_bytes = 0;

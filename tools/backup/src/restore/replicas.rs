@@ -15,7 +15,7 @@ const GETACK_BYTES: u64 = 37;
 /// warns, because a replica can stay behind for other reasons.
 pub(super) fn wait_for_copies(target: &mut Target, run_ids: &[String]) -> Result<(), Error> {
     let mut ends = HashMap::new();
-    let mut patience = target.patience.clone();
+    let mut timeout = target.timeout.clone();
     while target.has_masters(run_ids) {
         for Master { info, .. } in &target.masters {
             ends.entry(info.text("run_id").to_owned()).or_insert(info.offset().unwrap_or(0));
@@ -25,7 +25,7 @@ pub(super) fn wait_for_copies(target: &mut Target, run_ids: &[String]) -> Result
         };
         let outcome = target.masters.iter_mut().try_for_each(check);
         let continues = outcome.is_err_and(|obstacle| {
-            let waited = patience.wait(obstacle);
+            let waited = timeout.wait(obstacle);
             waited
                 .inspect_err(|error| print_error!("Warning: {error}. After a failover, restore again."))
                 .is_ok()

@@ -4,7 +4,7 @@
 use super::checkpoint::Checkpoint;
 use super::memory::MemoryAllowance;
 use crate::deployment::{Deployment, Kind, Layout, check_is_master, check_no_open_slot, online_replicas};
-use crate::patience::{RetryDeadline, unix_ms};
+use crate::timeout::{RetryDeadline, unix_ms};
 use client::topology::SlotRange;
 use client::{Address, Auth, Client, ClientError, Info, Value, field};
 use common::approval::Keys;
@@ -207,7 +207,7 @@ pub(super) struct Target {
     pub masters: Vec<Master>,
     /// For each slot, its owner's index in `masters`.
     owners: Vec<Option<usize>>,
-    pub patience: RetryDeadline,
+    pub timeout: RetryDeadline,
     /// The highest replica count seen on any master during this run.
     pub replicas_seen: usize,
     pub without_slots: Vec<Address>,
@@ -224,7 +224,7 @@ impl Target {
             deployment,
             masters: Vec::new(),
             owners: Vec::new(),
-            patience: RetryDeadline::new(wait_s),
+            timeout: RetryDeadline::new(wait_s),
             replicas_seen: 0,
             without_slots: Vec::new(),
             slots: SlotSet::all(),
@@ -298,14 +298,14 @@ impl Target {
     /// Finds the masters again, and reads their INFO.
     pub(super) fn reconnect(&mut self) -> Result<(), Error> {
         self.connect().or_else(|error| self.recover(error))?;
-        self.patience.renew();
+        self.timeout.renew();
         Ok(())
     }
 
     /// Waits and reconnects after `error`. Fails if the error is permanent or has lasted too long.
     fn recover(&mut self, mut error: Error) -> Result<(), Error> {
         loop {
-            self.patience.wait(error)?;
+            self.timeout.wait(error)?;
             match self.connect() {
                 Ok(()) => return Ok(()),
                 Err(next) => error = next,
@@ -321,7 +321,7 @@ impl Target {
         loop {
             match step(self) {
                 Ok(result) => {
-                    self.patience.renew();
+                    self.timeout.renew();
                     return Ok(result);
                 }
                 Err(error) => self.recover(error)?,
@@ -414,7 +414,7 @@ impl Target {
             let open = (0..replies.len()).filter(|&number| replies[number].is_none());
             sent = SentBatch { commands: self.send_some(batch, open) };
         }
-        self.patience.renew();
+        self.timeout.renew();
         Ok(replies.into_iter().flatten().collect())
     }
 
@@ -426,7 +426,7 @@ impl Target {
                 match master.reply() {
                     Ok(reply) => {
                         replies[number] = Some(reply);
-                        self.patience.renew();
+                        self.timeout.renew();
                     }
                     Err(error) if error.is_reply() && error.is_temporary() => outcome = Err(error),
                     Err(error) => return Err(error),

@@ -1,7 +1,7 @@
 //! The directory of a new backup. Files get their final names only once all are complete, with the manifest last.
 
 use crate::manifest::{self, Manifest};
-use crate::patience;
+use crate::timeout;
 use crate::storage::{Location, NewFile, UNFINISHED};
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
@@ -73,7 +73,7 @@ impl Directory {
     pub(super) fn commit(&self, manifest: &Manifest, files: Vec<NewFile>) -> Result<(), Error> {
         let location = &self.location;
         check_is_free(location)?;
-        patience::check_signal()?;
+        timeout::check_signal()?;
         let commit = || {
             let text = serde_json::to_string_pretty(manifest)? + "\n";
             let publish = || files.into_iter().try_for_each(NewFile::publish).and_then(|()| location.sync());

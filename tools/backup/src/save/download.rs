@@ -3,7 +3,7 @@
 use super::directory::Directory;
 use super::source::{Deadline, Position, Source};
 use crate::manifest::{ManifestFile, hex};
-use crate::patience;
+use crate::timeout;
 use crate::storage::NewFile;
 use client::snapshot::{self, Payload};
 use client::topology::SlotRange;
@@ -51,7 +51,7 @@ impl<'t> Transfers<'t> {
     fn receive(&self, from: &mut Connection, node: &Address, limit: Option<Deadline>) -> Result<(), Error> {
         let silence = Deadline::after(SILENCE_MS_MAX);
         while !silence.is_over() {
-            patience::check_signal()?;
+            timeout::check_signal()?;
             if self.has_failed.load(Ordering::Relaxed) {
                 return Err(Error::Interrupted);
             }

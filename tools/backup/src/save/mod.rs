@@ -11,7 +11,7 @@ mod source;
 use crate::args::Backup;
 use crate::deployment::{Deployment, Kind, Layout, Shard, with_short_timeout};
 use crate::manifest::{self, ManifestFile, Manifest};
-use crate::patience::{self, RetryDeadline};
+use crate::timeout::{self, RetryDeadline};
 use crate::storage::{Location, NewFile};
 use client::{Address, Client};
 use common::parallel::in_parallel;
@@ -79,20 +79,20 @@ pub(crate) fn run(args: &Backup, location: &Location) -> Result<(), Error> {
     let is_of_one_shard = args.only_node || deployment.kind == Kind::Sentinel;
     let had_checkpoint =
         (is_of_one_shard || args.one_by_one) && has_checkpoint(&mut deployment) == Some(true);
-    patience::catch_signals()?;
+    timeout::catch_signals()?;
     let mut saver = Saver { args, deployment, directory: Directory::claim(location)?, choice, is_cluster };
-    let mut patience = RetryDeadline::new(args.access.wait);
+    let mut timeout = RetryDeadline::new(args.access.wait);
     let mut attempts = 0;
     let watch = Stopwatch::start();
     let (created_unix_ms, saved) = loop {
-        patience::check_signal()?;
-        let now_ms = patience::unix_ms();
+        timeout::check_signal()?;
+        let now_ms = timeout::unix_ms();
         match saver.attempt() {
             Ok(saved) => break (now_ms, saved),
             Err(Failure::Busy(node)) => {
-                patience.wait_without_limit(&Error::not_ready(&node, "is writing another snapshot"));
+                timeout.wait_without_limit(&Error::not_ready(&node, "is writing another snapshot"));
             }
-            Err(Failure::Early(error)) => patience.wait(error).inspect_err(|error| {
+            Err(Failure::Early(error)) => timeout.wait(error).inspect_err(|error| {
                 if saver.deployment.kind == Kind::Cluster && !args.only_node && error.is_temporary() {
                     print_error!("With --only-node, each reachable node can be saved on its own.");
                 }
@@ -106,7 +106,7 @@ pub(crate) fn run(args: &Backup, location: &Location) -> Result<(), Error> {
                     advise_on_refusal(&error, args);
                     return Err(error);
                 }
-                patience.wait_without_limit(&error);
+                timeout.wait_without_limit(&error);
             }
         }
     };

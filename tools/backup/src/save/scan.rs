@@ -6,7 +6,7 @@ use super::{Failure, SavedBackup};
 use crate::args::Backup;
 use crate::deployment::{Deployment, Layout, with_short_timeout};
 use crate::manifest::{ManifestFile, hex};
-use crate::patience;
+use crate::timeout;
 use crate::scanning::{AbortFlag, Node, check_layout, in_few_threads};
 use crate::storage::NewFile;
 use client::RestoreState;
@@ -48,7 +48,7 @@ pub(super) fn attempt(
     let abort = AbortFlag::default();
     let progress = |keys| {
         bar.inc(keys);
-        patience::check_signal().and_then(|()| abort.check())
+        timeout::check_signal().and_then(|()| abort.check())
     };
     let save_into = |files: &mut Vec<_>, source: Source<'_>| {
         files.push((source.number, save(source, directory, &progress)?));

@@ -3,7 +3,7 @@
 use super::retry::element;
 use super::{Listing, if_found, settings};
 use crate::args::Storage;
-use crate::patience;
+use crate::timeout;
 use client::printable;
 use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
 use object_store::path::{Path, PathPart};
@@ -88,7 +88,7 @@ impl Object {
     pub fn wait<T>(&self, request: impl Future<Output = object_store::Result<T>>) -> io::Result<T> {
         let mut request = std::pin::pin!(request);
         loop {
-            let signal = patience::check_signal();
+            let signal = timeout::check_signal();
             match RUNTIME.block_on(async { tokio::time::timeout(GRACE, &mut request).await }) {
                 Ok(reply) => return reply.map_err(|error| self.describe(&error)),
                 Err(_) => signal.map_err(io::Error::other)?,

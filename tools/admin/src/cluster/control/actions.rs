@@ -1,6 +1,6 @@
 //! The actions that a test can perform on nodes. Each function blocks until its change has taken effect.
 
-use super::baseline::{PATIENCE_MS, with_short_timeout};
+use super::baseline::{TIMEOUT_MS, with_short_timeout};
 use super::ready;
 use super::status::{self, State, running};
 use crate::cluster::temporary::TempDeployment;
@@ -31,7 +31,7 @@ pub(super) fn kill(node: &NodeDir, deployment: &mut TempDeployment<'_>) -> Resul
 pub(super) fn pause(node: &NodeDir, deployment: &TempDeployment<'_>) -> Result<(), Error> {
     let_replicas_catch_up(node, deployment);
     process::signal(node, Signal::SIGSTOP)?;
-    wait_for("the node to pause", steady::PATIENCE_MS, deployment.interrupt, || {
+    wait_for("the node to pause", steady::TIMEOUT_MS, deployment.interrupt, || {
         Ok((State::of(node) != State::Running).then_some(()))
     })
 }
@@ -49,7 +49,7 @@ fn let_replicas_catch_up(node: &NodeDir, deployment: &TempDeployment<'_>) {
             .map(NodeDir::address)
             .collect();
         // The test may hold a replica back on purpose.
-        let _ = replicas::wait_caught_up(&mut master, &replicas, &auth, PATIENCE_MS, deployment.interrupt);
+        let _ = replicas::wait_caught_up(&mut master, &replicas, &auth, TIMEOUT_MS, deployment.interrupt);
     }
 }
 
@@ -87,7 +87,7 @@ pub(super) fn flush(deployment: &TempDeployment<'_>) -> Result<(), Error> {
             &mut client,
             &addresses,
             &local.auth,
-            steady::PATIENCE_MS,
+            steady::TIMEOUT_MS,
             deployment.interrupt,
         )?;
     }
@@ -123,7 +123,7 @@ fn promote(port: u16, deployment: &TempDeployment<'_>) -> Result<u16, Error> {
         if node.is_master() { cluster.replicas_of(&node.id).first().copied() } else { Some(member) };
     let replica = replica.ok_or_else(|| Error::refused(&node.address, "has no running replica"))?;
     let promoted = cluster.node(replica).address.port;
-    handover::promote(&mut cluster, replica, steady::PATIENCE_MS, deployment.interrupt).map(|()| promoted)
+    handover::promote(&mut cluster, replica, steady::TIMEOUT_MS, deployment.interrupt).map(|()| promoted)
 }
 
 fn order_failover(deployment: &TempDeployment<'_>) -> Result<u16, Error> {
@@ -137,7 +137,7 @@ fn order_failover(deployment: &TempDeployment<'_>) -> Result<u16, Error> {
     ready::wait(deployment, None)?;
     let old = status::master_of(local, 0)?;
     let mut sentinel = Client::open(&sentinels[0].address(), &local.auth)?;
-    wait_until_solved("a new master", steady::PATIENCE_MS, POLL_MS, deployment.interrupt, || {
+    wait_until_solved("a new master", steady::TIMEOUT_MS, POLL_MS, deployment.interrupt, || {
         advance_failover(&mut sentinel, old).map_err(|error| error.to_string())
     })
 }

@@ -17,7 +17,7 @@ use survey::clock::wait_for;
 use survey::{Error, Interrupt};
 
 /// A node that does not reply within this time is assumed to be blocked by the test, with a script or CLIENT PAUSE.
-pub(super) const PATIENCE_MS: u64 = 2000;
+pub(super) const TIMEOUT_MS: u64 = 2000;
 
 /// The `@admin` commands that have no lasting effects.
 #[rustfmt::skip]
@@ -86,10 +86,10 @@ impl TestClient {
     }
 }
 
-/// Returns `auth` with a timeout of [`PATIENCE_MS`].
+/// Returns `auth` with a timeout of [`TIMEOUT_MS`].
 pub(super) fn with_short_timeout(auth: &Auth) -> Auth {
     let mut auth = auth.clone();
-    auth.socket.timeouts.io = Some(Duration::from_millis(PATIENCE_MS));
+    auth.socket.timeouts.io = Some(Duration::from_millis(TIMEOUT_MS));
     auth
 }
 
@@ -109,7 +109,7 @@ impl Baseline {
         let offsets = BTreeMap::from_iter(offsets);
         in_parallel(self.0.iter_mut().filter(|link| link.node.role != Role::Sentinel), |link| {
             if let Some(&offset) = link.master.and_then(|master| offsets.get(&master)) {
-                wait_for("the replica to be empty", PATIENCE_MS, &Interrupt::default(), || {
+                wait_for("the replica to be empty", TIMEOUT_MS, &Interrupt::default(), || {
                     Ok((link.info("replication")?.replica_offset() >= offset).then_some(()))
                 })?;
             }
@@ -226,7 +226,7 @@ impl NodeBaseline {
     /// Lets the node run all commands that have been sent to it, such as a pipeline whose replies the test has not
     /// awaited. Then returns the IDs of the waiting clients.
     fn waiting_clients(&mut self) -> Result<Vec<String>, Error> {
-        let clients = wait_for("the test's last commands", PATIENCE_MS, &Interrupt::default(), || {
+        let clients = wait_for("the test's last commands", TIMEOUT_MS, &Interrupt::default(), || {
             let before = self.test_calls()?;
             let clients = self.test_clients()?;
             let after = self.test_calls()?;

@@ -9,7 +9,7 @@ use local::dir::{NodeDir, Role};
 use local::process;
 use local::up::LocalDeployment;
 use nix::sys::signal::Signal;
-use operations::steady::PATIENCE_MS;
+use operations::steady::TIMEOUT_MS;
 use std::collections::BTreeMap;
 use survey::Error;
 use survey::clock::{unix_ms, wait_for};
@@ -71,7 +71,7 @@ impl Clock {
         let mut reports = self.send(local, |_| true)?;
         let condition =
             "expired keys to be removed (time has advanced, but a master cannot write or a replica lags)";
-        wait_for(condition, PATIENCE_MS, local.interrupt, || {
+        wait_for(condition, TIMEOUT_MS, local.interrupt, || {
             let ports = unfinished(&reports);
             reports.retain(|port, _| !ports.contains(port));
             reports.extend(self.send(local, |node| ports.contains(&node.port))?);
@@ -99,7 +99,7 @@ impl Clock {
         let mut reports = Reports::new();
         for node in nodes {
             let condition = format!("{} to finish its command or script and set its clock", node.address());
-            wait_for(&condition, PATIENCE_MS, local.interrupt, || {
+            wait_for(&condition, TIMEOUT_MS, local.interrupt, || {
                 let report = Report::read(&node.path)
                     .map_err(|error| Error::file("read", Report::path(&node.path), error))?;
                 if report.serial == self.0.serial {

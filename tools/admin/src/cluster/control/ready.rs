@@ -15,7 +15,7 @@ use survey::clock::{POLL_MS, wait_until_solved};
 use survey::sentinel::{address_of, is_down};
 
 pub(super) fn wait(deployment: &TempDeployment<'_>, timeout_ms: Option<u64>) -> Result<(), Error> {
-    let timeout_ms = timeout_ms.unwrap_or(steady::PATIENCE_MS);
+    let timeout_ms = timeout_ms.unwrap_or(steady::TIMEOUT_MS);
     wait_until_solved("the nodes to be ready", timeout_ms, POLL_MS, deployment.interrupt, || {
         let checked = match deployment.shape {
             Topology::Cluster => check_cluster(&deployment.local),
