@@ -11,26 +11,26 @@ use std::collections::BTreeMap;
 bitflags::bitflags! {
     /// The access to a key that a pattern allows.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-    struct KeyRights: u8 {
+    struct KeyPermissions: u8 {
         const READ = 1;
         const WRITE = 2;
     }
 }
 
-impl KeyRights {
+impl KeyPermissions {
     /// Returns the access that a command needs, by the flags of a key spec. A command that only checks
     /// whether a key exists needs no access, but the key must match a pattern.
-    fn needed(flags: KeyFlags) -> KeyRights {
-        let mut rights = KeyRights::empty();
-        rights.set(KeyRights::READ, flags.contains(KeyFlags::ACCESS));
-        rights.set(KeyRights::WRITE, flags.intersects(KeyFlags::WRITING));
-        rights
+    fn needed(flags: KeyFlags) -> KeyPermissions {
+        let mut permissions = KeyPermissions::empty();
+        permissions.set(KeyPermissions::READ, flags.contains(KeyFlags::ACCESS));
+        permissions.set(KeyPermissions::WRITE, flags.intersects(KeyFlags::WRITING));
+        permissions
     }
 
     fn prefix(self) -> &'static [u8] {
         match self {
-            KeyRights::READ => b"%R~",
-            KeyRights::WRITE => b"%W~",
+            KeyPermissions::READ => b"%R~",
+            KeyPermissions::WRITE => b"%W~",
             _ => b"~",
         }
     }
@@ -39,7 +39,7 @@ impl KeyRights {
 #[derive(Clone, Debug)]
 struct KeyPattern {
     pattern: Box<[u8]>,
-    rights: KeyRights,
+    permissions: KeyPermissions,
 }
 
 /// Why a command was denied, with the position of the offending argument. If selectors give different reasons, the
@@ -122,10 +122,10 @@ impl Selector {
             [sign @ (b'+' | b'-'), name @ ..] if absent::contains(name) && find(name).is_none() => {
                 self.change_absent(name, *sign == b'+');
             }
-            [b'~', pattern @ ..] => self.add_key_pattern(KeyRights::all(), pattern)?,
+            [b'~', pattern @ ..] => self.add_key_pattern(KeyPermissions::all(), pattern)?,
             [b'%', rest @ ..] => {
-                let (rights, pattern) = key_rights(rest)?;
-                self.add_key_pattern(rights, pattern)?;
+                let (permissions, pattern) = key_permissions(rest)?;
+                self.add_key_pattern(permissions, pattern)?;
             }
             [b'&', pattern @ ..] => self.add_channel(pattern)?,
             [sign @ (b'+' | b'-'), b'@', ..] => self.change_category(&rule[1..], *sign == b'+')?,
@@ -144,7 +144,7 @@ impl Selector {
         self.first_args.clear();
     }
 
-    fn add_key_pattern(&mut self, rights: KeyRights, pattern: &[u8]) -> Result<(), RuleError> {
+    fn add_key_pattern(&mut self, permissions: KeyPermissions, pattern: &[u8]) -> Result<(), RuleError> {
         if self.all_keys {
             return Err(RuleError::AllKeysAlready);
         }
@@ -152,8 +152,8 @@ impl Selector {
             return Err(RuleError::Syntax);
         }
         match self.keys.iter_mut().find(|known| *known.pattern == *pattern) {
-            Some(known) => known.rights |= rights,
-            None => self.keys.push(KeyPattern { pattern: pattern.into(), rights }),
+            Some(known) => known.permissions |= permissions,
+            None => self.keys.push(KeyPattern { pattern: pattern.into(), permissions }),
         }
         Ok(())
     }
@@ -316,8 +316,8 @@ impl Selector {
     }
 
     pub(crate) fn allows_key(&self, key: &[u8], flags: KeyFlags) -> bool {
-        let needed = KeyRights::needed(flags);
-        self.keys.iter().any(|known| known.rights.contains(needed) && glob::matches(&known.pattern, key))
+        let needed = KeyPermissions::needed(flags);
+        self.keys.iter().any(|known| known.permissions.contains(needed) && glob::matches(&known.pattern, key))
     }
 
     /// Whether all keys can be read, including those that do not exist yet.
@@ -327,7 +327,7 @@ impl Selector {
 
     /// Returns the patterns of the keys that can be read. There are none with `allkeys`.
     pub(crate) fn readable_patterns(&self) -> impl Iterator<Item = &[u8]> {
-        self.keys.iter().filter(|known| known.rights.contains(KeyRights::READ)).map(|known| &*known.pattern)
+        self.keys.iter().filter(|known| known.permissions.contains(KeyPermissions::READ)).map(|known| &*known.pattern)
     }
 
     /// Whether all keys that begin with `prefix` are allowed. Only a pattern that ends in `*` can guarantee that.
@@ -338,7 +338,7 @@ impl Selector {
         let covers =
             |known: &KeyPattern| ends_with_star(&known.pattern) && glob::matches(&known.pattern, prefix);
         self.all_keys
-            || self.keys.iter().any(|known| known.rights.contains(KeyRights::needed(flags)) && covers(known))
+            || self.keys.iter().any(|known| known.permissions.contains(KeyPermissions::needed(flags)) && covers(known))
     }
 
     /// Whether a channel is allowed. A pattern is allowed only if the rules contain the same pattern.
@@ -360,7 +360,7 @@ impl Selector {
         if self.all_keys {
             return b"~*".to_vec();
         }
-        let patterns = self.keys.iter().map(|known| [known.rights.prefix(), &known.pattern].concat());
+        let patterns = self.keys.iter().map(|known| [known.permissions.prefix(), &known.pattern].concat());
         patterns.collect::<Vec<_>>().join(&b' ')
     }
 
@@ -400,16 +400,16 @@ pub fn is_channel_among(patterns: &[Box<[u8]>], channel: &[u8], is_pattern: bool
 }
 
 /// Splits `R~pattern`, `W~pattern` or `RW~pattern`.
-fn key_rights(rest: &[u8]) -> Result<(KeyRights, &[u8]), RuleError> {
+fn key_permissions(rest: &[u8]) -> Result<(KeyPermissions, &[u8]), RuleError> {
     let mut parts = rest.splitn(2, |&byte| byte == b'~');
-    let rights = match &*parts.next().unwrap_or_default().to_ascii_uppercase() {
-        b"R" => KeyRights::READ,
-        b"W" => KeyRights::WRITE,
-        b"RW" | b"WR" => KeyRights::all(),
+    let permissions = match &*parts.next().unwrap_or_default().to_ascii_uppercase() {
+        b"R" => KeyPermissions::READ,
+        b"W" => KeyPermissions::WRITE,
+        b"RW" | b"WR" => KeyPermissions::all(),
         _ => return Err(RuleError::Syntax),
     };
     // Without a `~`, the pattern is empty, as in Redis.
-    Ok((rights, parts.next().unwrap_or_default()))
+    Ok((permissions, parts.next().unwrap_or_default()))
 }
 
 /// Finds a command or subcommand by its original name, even if it has been renamed.

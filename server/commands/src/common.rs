@@ -23,7 +23,7 @@ pub(crate) mod prelude {
 }
 
 use crate::common::prelude::*;
-use crate::exec::rights::{database_scope, restricted_user};
+use crate::exec::permissions::{database_scope, restricted_user};
 use keyspace::listpack::Element;
 use keyspace::types::number::{append_double, parse_double};
 use os::clock;

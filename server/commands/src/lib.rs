@@ -25,7 +25,7 @@ pub use admin::introspection::syntax::{Argument, Kind as ArgumentKind, arguments
 pub use exec::cx::BusyServer;
 pub use exec::replay::Loader;
 pub use exec::reply_limit::note_disconnection;
-pub use exec::rights::{WrongPassword, check_password, check_permission_now};
+pub use exec::permissions::{WrongPassword, check_password, check_permission_now};
 pub use exec::usage::CommandSizes;
 pub use exec::writes::{WriteRefusal, check_now as check_writes};
 pub use exec::{Batch, ServerConditions, Executor, Invocation, Outcome, Replies, SpecialAccess};

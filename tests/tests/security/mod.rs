@@ -5,7 +5,7 @@ mod before_authentication;
 mod bus;
 mod cluster_secret;
 mod command_limits;
-mod command_rights;
+mod command_permissions;
 mod permissions;
 mod roles;
 mod secrets;

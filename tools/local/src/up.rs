@@ -150,11 +150,11 @@ impl<'a> LocalDeployment<'a> {
         let command: Vec<Vec<u8>> = [b"AUTH".to_vec()].into_iter().chain(login).collect();
         let mut client = Client::open(&node.address(), &self.auth)?;
         let user = node.setting("masteruser").unwrap_or_else(|| "default".into());
-        let rights = client.call(&["ACL", "DRYRUN", &user, "PSYNC", "?", "-1"]);
+        let permissions = client.call(&["ACL", "DRYRUN", &user, "PSYNC", "?", "-1"]);
         let reason = if client.call(&command).is_err_and(|error| ["WRONGPASS", "ERR"].contains(&error.code()))
         {
             "'masterauth' matches neither 'requirepass' nor the password of 'masteruser'"
-        } else if rights.is_ok_and(|reply| reply.text() != "OK") {
+        } else if permissions.is_ok_and(|reply| reply.text() != "OK") {
             "the 'masteruser' user needs +psync +replconf +ping"
         } else {
             return Ok(());

@@ -3,7 +3,7 @@
 use crate::common::help::help;
 use crate::common::prelude::*;
 use crate::common::score;
-use crate::exec::rights::database_scope;
+use crate::exec::permissions::database_scope;
 use acl::{DatabaseScope, Databases, Rules, Selector, User, explain};
 use command_table::secrets::{self, Secrets};
 use command_table::{Acl, Command, table};
@@ -504,12 +504,12 @@ const ACL: &[CommandSpec] = &[
 /// more.
 pub(crate) fn apply_to_sessions(cx: &mut Cx<'_>, proof: ExclusiveProof<'_>) {
     let server = cx.server.clone();
-    cx.session.refresh_rights(&server.acl);
+    cx.session.refresh_permissions(&server.acl);
     if receives_forbidden_data(cx.session) {
         cx.session.close_after_reply();
     }
     cx.each_other_client(proof, |thread, conn| {
-        conn.session_mut().refresh_rights(&server.acl);
+        conn.session_mut().refresh_permissions(&server.acl);
         if receives_forbidden_data(conn.session()) {
             server.data.close_asap(proof, thread, conn);
         }

@@ -2,7 +2,7 @@
 
 use crate::common::help::help;
 use crate::common::prelude::*;
-use crate::exec::rights;
+use crate::exec::permissions;
 use keyspace::compression::DictionaryContent;
 use os::log;
 use persistence::aof::wrapped;
@@ -119,7 +119,7 @@ fn remove_note(cx: &Cx<'_>) -> bool {
 fn check_may_claim(cx: &Cx<'_>) -> HandlerResult {
     let words = ArgVec::from_iter([&b"RESTORE-STATE"[..], b"CLAIM", b"", b"0"]);
     let claim = command_table::table().original(b"restore-state").and_then(|all| all.subcommand(b"claim"));
-    rights::check_permission_now(cx.server, cx.session, claim.ok_or(ReplyError::SYNTAX)?, words.as_argv())
+    permissions::check_permission_now(cx.server, cx.session, claim.ok_or(ReplyError::SYNTAX)?, words.as_argv())
 }
 
 fn propagate(cx: &mut Cx<'_>, note: Option<&[u8]>) {

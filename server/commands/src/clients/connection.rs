@@ -2,7 +2,7 @@
 
 use super::client::{check_name, set_name};
 use crate::common::prelude::*;
-use crate::exec::rights::{WrongPassword, check_password};
+use crate::exec::permissions::{WrongPassword, check_password};
 use acl::Context;
 use command_table::secrets::{self, Secrets};
 use config::Identity;

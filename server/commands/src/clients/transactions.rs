@@ -2,7 +2,7 @@
 
 use crate::common::prelude::*;
 use crate::exec::usage::{self, CommandSizes};
-use crate::exec::{call, needs_exclusive, rights};
+use crate::exec::{call, needs_exclusive, permissions};
 use acl::Context;
 use command_table::Flags;
 use os::clock;
@@ -92,7 +92,7 @@ fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
     for QueuedCommand { command, argv, target } in multi.queue().iter() {
         // The user's permissions may have changed since the command was queued.
         if let Err((denied, _)) =
-            rights::check_permission(cx.server, cx.session, command, argv, Context::Multi)
+            permissions::check_permission(cx.server, cx.session, command, argv, Context::Multi)
         {
             let error = acl::no_longer_permitted(denied);
             cx.server.stats.count_error(error.code());

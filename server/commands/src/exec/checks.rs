@@ -5,7 +5,7 @@
 
 use crate::exec::route::check_unnamed_keys;
 use crate::exec::writes::{self, WriteRefusal, WriteSource};
-use crate::exec::{Batch, ServerConditions, queue, rights};
+use crate::exec::{Batch, ServerConditions, queue, permissions};
 use acl::Context;
 use command_table::{Command, Flags, SlotTarget};
 use config::{Access, Identity};
@@ -224,7 +224,7 @@ pub(crate) fn not_in_transaction(identity: Identity, command: &Command) -> Reply
 #[inline]
 fn permitted(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     let context = if c.session.multi().is_some() { Context::Multi } else { Context::Toplevel };
-    rights::check_permission(c.server, c.session, c.command, c.argv, context)
+    permissions::check_permission(c.server, c.session, c.command, c.argv, context)
         .map_err(|(_, text)| acl::no_perm(&text))
 }
 

@@ -25,7 +25,7 @@ mod queue;
 mod refusal;
 pub(crate) mod replay;
 pub(crate) mod reply_limit;
-pub(crate) mod rights;
+pub(crate) mod permissions;
 mod serve;
 pub(crate) mod timer;
 pub(crate) mod usage;

@@ -4,7 +4,7 @@ use super::call;
 use super::checks::{self, CheckContext};
 use super::commit::add_shown;
 use super::timer::Timer;
-use crate::exec::{Batch, Cx, rights};
+use crate::exec::{Batch, Cx, permissions};
 use command_table::{DbSlot, SlotTarget};
 use node::Server;
 use os::data_clock;
@@ -116,7 +116,7 @@ pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
 fn check_again(cx: &mut Cx<'_>, waiter: &Waiter) -> Result<(), ReplyError> {
     let command = cx.command;
     let argv = cx.argv;
-    rights::check_permission_now(cx.server, cx.session, command, argv)?;
+    permissions::check_permission_now(cx.server, cx.session, command, argv)?;
     if cx.batch.conditions.is_empty() {
         return Ok(());
     }

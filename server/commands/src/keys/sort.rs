@@ -30,7 +30,7 @@ const NO_GET_BY_ACL: ReplyError =
 
 /// Whether the client may read all keys, because a pattern can refer to any of them.
 fn can_read_all_keys(cx: &Cx<'_>, argv: Argv<'_>) -> bool {
-    let scope = || crate::exec::rights::database_scope(&cx.server.config, cx.session);
+    let scope = || crate::exec::permissions::database_scope(&cx.server.config, cx.session);
     let may = |user: &Arc<User>| user.rules().check_reading_all(cx.command, argv, scope());
     !cx.session.is(SessionFlags::RESTRICTED) || cx.session.user().is_none_or(may)
 }

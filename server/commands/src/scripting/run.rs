@@ -2,7 +2,7 @@
 
 use crate::exec::checks::CheckContext;
 use crate::exec::writes::{self, WriteRefusal, WriteSource};
-use crate::exec::{ServerConditions, Cx, call, reply_limit, rights, route};
+use crate::exec::{ServerConditions, Cx, call, reply_limit, permissions, route};
 use crate::scripting::sandbox::Sandbox;
 use acl::Context;
 use command_table::{Command, DbSlot, Flags, SlotTarget, collect_slots, table};
@@ -306,7 +306,7 @@ impl<'r, 'c> ScriptRun<'r, 'c> {
         if batch.is(ServerConditions::STALE) && !command.has(Flags::STALE) {
             return Err(refuse("Can not execute the command on a stale replica"));
         }
-        rights::check_permission(self.cx.server, self.cx.session, command, argv, Context::Lua).map_err(
+        permissions::check_permission(self.cx.server, self.cx.session, command, argv, Context::Lua).map_err(
             |(_, text)| {
                 self.cx.stats.commands[command.id].rejected.add(1);
                 CallResult::RefusedBy([b"-ERR ACL failure in script: ", &*text].concat())
@@ -599,7 +599,7 @@ impl Host for ScriptRun<'_, '_> {
 
     fn may_call(&mut self, argv: Argv<'_>) -> Option<bool> {
         let command = table().resolve(argv)?;
-        let scope = rights::database_scope(&self.cx.server.config, self.cx.session);
+        let scope = permissions::database_scope(&self.cx.server.config, self.cx.session);
         Some(self.cx.session.user().is_none_or(|user| user.check(command, argv, scope).is_ok()))
     }
 

@@ -1,7 +1,7 @@
 //! FT.AGGREGATE, FT.HYBRID and FT.CURSOR.
 
 use super::common::{deadline, find, query, refusal, run};
-use super::rights::IndexOperation;
+use super::permissions::IndexOperation;
 use super::syntax;
 use crate::common::prelude::*;
 use crate::common::readable_patterns;

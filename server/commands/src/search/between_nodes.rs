@@ -3,7 +3,7 @@
 use super::common::{
     NOT_IN_TRANSACTION, delete_documents, deletes_in_steps, find, merge, refusal, reply_later,
 };
-use super::rights::IndexOperation;
+use super::permissions::IndexOperation;
 use crate::common::prelude::*;
 use cluster_bus::SlotSet;
 use indexing::{Deadline, Profile, Query, ShardRequest, JobKind, SearchError};

@@ -1,7 +1,7 @@
 //! Applies changes to the index catalog: immediately, or in a cluster when it is this node's turn among the masters.
 
 use super::common::{merge, unknown_index};
-use super::rights::{self, IndexOperation};
+use super::permissions::{self, IndexOperation};
 use crate::common::prelude::*;
 use indexing::{JobKind, SearchError};
 use persistence::index_catalog::{Catalog, Edit, Kind};
@@ -22,7 +22,7 @@ pub(super) fn change(
 ) -> HandlerResult {
     let set = cx.server.data.indexes().current();
     for index in names.iter().filter_map(|name| set.resolve(name)) {
-        rights::check(cx, args, &index.definition, IndexOperation::Change)?;
+        permissions::check(cx, args, &index.definition, IndexOperation::Change)?;
     }
     let reply = |reply: &mut Reply<'_>, count: Option<usize>| match count {
         Some(count) => reply.integer(count as i64),
@@ -48,8 +48,8 @@ pub(super) fn change(
     cx.server.searches.submit(JobKind::OtherNodes, None, cx.session, move |searches, out| {
         let count = searches.change_catalog(|set| {
             let change = edit(set)?;
-            let are_rights_checked = checked.iter().all(|(name, before)| prefixes(set, name) == *before);
-            are_rights_checked.then_some(change).ok_or(SearchError::Unsettled)
+            let are_permissions_checked = checked.iter().all(|(name, before)| prefixes(set, name) == *before);
+            are_permissions_checked.then_some(change).ok_or(SearchError::Unsettled)
         })?;
         reply(&mut Reply::new(out, Resp::V2), count);
         Ok(())

@@ -1,6 +1,6 @@
 //! Helpers shared by the FT commands.
 
-use super::rights::{self, IndexOperation};
+use super::permissions::{self, IndexOperation};
 use crate::common::prelude::*;
 use indexing::{Deadline, MemoryLimit, SearchTarget, Query, ShardRequest, JobKind, SearchError, SearchService, with_cpu_nanos};
 use os::clock;
@@ -37,7 +37,7 @@ pub(super) fn find(cx: &Cx<'_>, args: &mut Args<'_>, purpose: IndexOperation) ->
     if let IndexOperation::Search = purpose {
         index.note_use();
     }
-    rights::check(cx, args, &index.definition, purpose).map(|()| index.clone())
+    permissions::check(cx, args, &index.definition, purpose).map(|()| index.clone())
 }
 
 /// Reads the name of an index and all other arguments.

@@ -4,7 +4,7 @@ use super::change::{change, change_index};
 use super::common::{
     NOT_IN_TRANSACTION, delete_documents, deletes_in_steps, refusal, reply_later, unknown_index,
 };
-use super::rights::{self, IndexOperation};
+use super::permissions::{self, IndexOperation};
 use super::syntax;
 use crate::common::prelude::*;
 use crate::exec::handlers::Handler;
@@ -27,7 +27,7 @@ fn create(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Err(EXISTS);
     }
     let definition = Definition::parse(&words).map_err(refusal)?;
-    rights::check_creation(cx, args, &definition)?;
+    permissions::check_creation(cx, args, &definition)?;
     change(cx, args, &[], move |set| match set.resolve(definition.name()) {
         Some(_) => Err(EXISTS),
         None => Ok((defining(&definition), None)),
@@ -67,7 +67,7 @@ fn remove(cx: &mut Cx<'_>, args: &mut Args<'_>, name: &[u8], deletes: bool) -> H
     let keeps = args.flag("_FORCEKEEPDOCS");
     args.finish().map_err(|_| ReplyError::fixed("Unknown argument"))?;
     if !keeps && (deletes || index.definition.idle_max_ms.is_some()) {
-        rights::check(cx, args, &index.definition, IndexOperation::Change)?;
+        permissions::check(cx, args, &index.definition, IndexOperation::Change)?;
         let is_everywhere = !cx.session.must_obey() && cx.server.searches.has_other_masters();
         if is_everywhere && cx.in_transaction {
             return Err(NOT_IN_TRANSACTION);
@@ -126,7 +126,7 @@ fn aliaslist(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let name = args.bytes()?;
     let set = cx.server.data.indexes().current();
     let index = set.get(name).filter(|_| cx.session.db() == 0).ok_or_else(|| unknown_index(name))?;
-    rights::check(cx, args, &index.definition, IndexOperation::Inspect)?;
+    permissions::check(cx, args, &index.definition, IndexOperation::Inspect)?;
     cx.reply.set(set.catalog.names_for(Kind::Alias, name).count());
     set.catalog.names_for(Kind::Alias, name).for_each(|alias| cx.reply.bulk(alias));
     Ok(())

@@ -1,7 +1,7 @@
 //! FT.DEL and FT.MGET. Redis has deprecated them, but client libraries have methods that send them.
 
 use super::common::{delete_document, find};
-use super::rights::IndexOperation;
+use super::permissions::IndexOperation;
 use crate::common::element;
 use crate::common::prelude::*;
 

@@ -1,7 +1,7 @@
 //! The FT commands.
 
 mod syntax;
-mod rights;
+mod permissions;
 mod common;
 mod change;
 pub(crate) mod definitions;

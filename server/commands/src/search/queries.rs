@@ -2,7 +2,7 @@
 
 use super::aggregations::{hybrid_query, reply_hybrid};
 use super::common::{find, query, query_of, refusal, run};
-use super::rights::{self, IndexOperation};
+use super::permissions::{self, IndexOperation};
 use super::syntax;
 use crate::common::prelude::*;
 use indexing::{Deadline, SearchTarget, Query, SearchError, SearchService};
@@ -109,7 +109,7 @@ fn spell_check(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let is_resp3 = cx.reply.resp == Resp::V3;
     let set = cx.server.data.indexes().current();
     let dictionary = |name: &Vec<u8>| {
-        rights::check_prefixes(cx, args, std::slice::from_ref(name), IndexOperation::Inspect)?;
+        permissions::check_prefixes(cx, args, std::slice::from_ref(name), IndexOperation::Inspect)?;
         let list = Some(set.catalog.list(Kind::Dictionary, name)).filter(|list| !list.is_empty());
         list.ok_or_else(|| ReplyError::new([b"Dict does not exist: ", &name[..]].concat()))
     };
@@ -129,7 +129,7 @@ fn info(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let is_resp3 = cx.reply.resp == Resp::V3;
     let deadline = Deadline::of_client(cx.session, cx.settings.search_timeout_ms);
     // Hide the last indexing error unless the user may search: it can quote a value, and FT.INFO is not in `@read`.
-    let shows_values = rights::may_run(cx, "ft.search", &index.definition, IndexOperation::Inspect);
+    let shows_values = permissions::may_run(cx, "ft.search", &index.definition, IndexOperation::Inspect);
     run(cx, &index.clone(), move |searches, place, out| {
         let (mut stats, scanned) = match place {
             SearchTarget::Here(access) => searches.stats_here(&index, access),

@@ -2,7 +2,7 @@
 
 use super::change::{change, change_index};
 use super::common::find;
-use super::rights::{self, IndexOperation};
+use super::permissions::{self, IndexOperation};
 use crate::common::prelude::*;
 use persistence::index_catalog::Kind;
 
@@ -37,7 +37,7 @@ fn syndump(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn change_dictionary(cx: &mut Cx<'_>, args: &mut Args<'_>, adds: bool) -> HandlerResult {
     let name = args.bytes()?.to_vec();
     let terms = Vec::from_iter(args.rest().map(Vec::from));
-    rights::check_prefixes(cx, args, std::slice::from_ref(&name), IndexOperation::Change)?;
+    permissions::check_prefixes(cx, args, std::slice::from_ref(&name), IndexOperation::Change)?;
     change(cx, args, &[], move |set| {
         let (edits, count) =
             set.catalog.list(Kind::Dictionary, &name).changing_terms(&terms, adds).ok_or(FULL)?;
@@ -47,7 +47,7 @@ fn change_dictionary(cx: &mut Cx<'_>, args: &mut Args<'_>, adds: bool) -> Handle
 
 fn dictdump(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let name = args.bytes()?;
-    rights::check_prefixes(cx, args, &[name.to_vec()], IndexOperation::Inspect)?;
+    permissions::check_prefixes(cx, args, &[name.to_vec()], IndexOperation::Inspect)?;
     let list = cx.server.data.indexes().current().catalog.list(Kind::Dictionary, name);
     let mut terms = Vec::from_iter(list.terms());
     terms.sort_unstable();

@@ -372,7 +372,7 @@ impl IoThread {
     pub(super) fn open(&mut self, guard: &mut BatchGuard<'_>, mut conn: Box<Conn>) {
         conn.session_mut().start_on(self.index);
         // The ACL rules may have changed since the connection was accepted.
-        conn.session_mut().refresh_rights(&guard.server.acl);
+        conn.session_mut().refresh_permissions(&guard.server.acl);
         guard.state().reserve(&mut conn);
         if self.watch_socket(&mut conn).is_err() {
             return self.close(guard, conn);

@@ -139,7 +139,7 @@ impl Session {
     }
 
     /// Updates the flags after a change of ACL rules.
-    pub fn refresh_rights(&mut self, acl: &Acl) {
+    pub fn refresh_permissions(&mut self, acl: &Acl) {
         let Some(user) = self.user.clone() else { return };
         self.flags.set(SessionFlags::RESTRICTED, !user.rules().is_unrestricted());
         self.recognize_sentinel();

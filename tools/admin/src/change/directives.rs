@@ -29,7 +29,7 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, 
     require_shared(name)?;
     require_links_survive(nodes, name, value)?;
     if name == "masteruser" && nodes.have_links() {
-        nodes.chosen_mut().try_for_each(|(_, node)| users::require_rights_of_link(node, value))?;
+        nodes.chosen_mut().try_for_each(|(_, node)| users::require_permissions_of_link(node, value))?;
     }
     let is_secret =
         name == "masterauth" || ["pas", "secret", "hash-seed"].iter().any(|part| name.contains(part));

@@ -23,7 +23,7 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, wanted: &str) -> Result<Stage, 
         let new = trial.listed_rules(node)?;
         for user in members(node, name) {
             let clients = users::clients(node, &user)?;
-            trial.require_rights(node, &user, &Vec::from_iter(clients.iter().chain(&links[&user])))?;
+            trial.require_permissions(node, &user, &Vec::from_iter(clients.iter().chain(&links[&user])))?;
         }
         let text = match node.setup.get(SetupCategory::Role, name.as_bytes()) {
             None => format!("+ {}", client::printable(&new)),
@@ -104,14 +104,14 @@ impl<'a> TrialRole<'a> {
     }
 
     /// Fails if `user` would lose a permission that `dependants` need. Tests this on a disabled copy of the user.
-    fn require_rights(&self, node: &mut Node, user: &str, dependants: &[&DependentClient]) -> Result<(), Error> {
+    fn require_permissions(&self, node: &mut Node, user: &str, dependants: &[&DependentClient]) -> Result<(), Error> {
         if dependants.is_empty() {
             return Ok(());
         }
         let temporary = self.temporary.as_bytes();
         let old = node.user(user).unwrap_or_default();
         let roles = rules::roles(old).map(|name| if name == self.role.as_bytes() { temporary } else { name });
-        let copy = [&rules::rights(old)[..], b" off role=", &Vec::from_iter(roles).join(&b',')].concat();
+        let copy = [&rules::permissions(old)[..], b" off role=", &Vec::from_iter(roles).join(&b',')].concat();
         let mut commands =
             vec![rules::replace_role(temporary, self.wanted), rules::replace_user(temporary, &copy)];
         commands.extend(users::dry_runs(dependants, [user.as_bytes(), temporary]));
@@ -120,6 +120,6 @@ impl<'a> TrialRole<'a> {
         // Check that we are allowed to delete the copy before creating it.
         node.client.request(&["ACL", "DELUSER", &self.temporary])?;
         let replies = users::send_trial(node, &commands, self.wanted)?;
-        users::require_rights(node, dependants, &replies[2..])
+        users::require_permissions(node, dependants, &replies[2..])
     }
 }

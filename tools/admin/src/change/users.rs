@@ -117,13 +117,13 @@ pub(super) fn links(nodes: &Nodes, name: &str) -> Vec<DependentClient> {
 }
 
 /// Fails if the new `masteruser` lacks a permission that the current one has and that connections between nodes need.
-pub(super) fn require_rights_of_link(node: &mut Node, masteruser: &[u8]) -> Result<(), Error> {
+pub(super) fn require_permissions_of_link(node: &mut Node, masteruser: &[u8]) -> Result<(), Error> {
     let Some(old) = node.setup.link.clone() else { return Ok(()) };
     let commands = if node.is_in_cluster { CLUSTER_LINK_COMMANDS } else { LINK_COMMANDS };
     let links = DependentClient { who: "the links".to_owned(), login: None, commands };
     let users = [old.user(), if masteruser.is_empty() { DEFAULT_USER } else { masteruser }];
     let verdicts = send_pipelined(node, &dry_runs(&[&links], users))?;
-    require_rights(node, &[&links], &verdicts)
+    require_permissions(node, &[&links], &verdicts)
 }
 
 /// Builds ACL DRYRUN commands that test each command of `dependants` against the old and the new user.
@@ -139,7 +139,7 @@ pub(super) fn dry_runs(dependants: &[&DependentClient], users: [&[u8]; 2]) -> Ve
 }
 
 /// Fails if the new user is denied a command that the old user may run. `verdicts` are the replies to [`dry_runs`].
-pub(super) fn require_rights(
+pub(super) fn require_permissions(
     node: &Node,
     dependants: &[&DependentClient],
     verdicts: &[Value],
@@ -199,7 +199,7 @@ fn try_rules(
     if let Some(dependant) = dependants.iter().find(|one| one.loses_login(node.user(name), &new)) {
         return Err(lockout(node, dependant, "log in"));
     }
-    require_rights(node, dependants, &replies[2..])?;
+    require_permissions(node, dependants, &replies[2..])?;
     Ok(new)
 }
 

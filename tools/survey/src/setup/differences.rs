@@ -67,7 +67,7 @@ fn describe(topic: SetupCategory, usual: &Variant<'_>, others: &[Variant<'_>]) -
             (_, _, None) => "present only".to_owned(),
             (SetupCategory::Definition, ..) => "a different definition or aliases".to_owned(),
             (SetupCategory::Library, ..) => "different code".to_owned(),
-            (_, Some(a), Some(b)) if rules::rights(a) == rules::rights(b) => "different passwords".to_owned(),
+            (_, Some(a), Some(b)) if rules::permissions(a) == rules::permissions(b) => "different passwords".to_owned(),
             _ => "different rules".to_owned(),
         };
         format!("{what} on {}", listed(addresses))

@@ -56,7 +56,7 @@ pub fn passwords(rules: &[u8]) -> Vec<&[u8]> {
     words(rules).filter(|rule| is_password(rule)).collect()
 }
 
-pub fn rights(rules: &[u8]) -> Vec<u8> {
+pub fn permissions(rules: &[u8]) -> Vec<u8> {
     Vec::from_iter(words(rules).filter(|rule| !is_password(rule))).join(&b' ')
 }
 
@@ -67,7 +67,7 @@ pub fn shown(rules: &[u8]) -> String {
         [_] => "1 password".to_owned(),
         ref all => format!("{} passwords", all.len()),
     };
-    format!("{} ({passwords})", printable(rights(rules)))
+    format!("{} ({passwords})", printable(permissions(rules)))
 }
 
 /// Returns the command that gives a user exactly these rules.

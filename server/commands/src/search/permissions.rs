@@ -1,7 +1,7 @@
 //! Permissions on an index. They are derived from the user's permissions on all keys that match the index's prefixes.
 
 use crate::common::prelude::*;
-use crate::exec::rights::{database_scope, deny, restricted_user};
+use crate::exec::permissions::{database_scope, deny, restricted_user};
 use acl::{Context, DenialReason, no_perm};
 use command_table::{Command, table};
 use protocol::{ArgVec, Argv};
