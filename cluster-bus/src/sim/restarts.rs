@@ -13,7 +13,7 @@ use super::writes::Expectations;
 use crate::{FailoverMode, HandoverProgress, Machine};
 
 /// The time without writes after a crash, without the delays of messages.
-const EARLY_FAILOVER_MS: i64 = 1000;
+const FAST_FAILOVER_MS: i64 = 1000;
 /// The time after the node timeout in which a master that hangs is replaced, without the delays of messages.
 const HANG_FAILOVER_MS: i64 = 1000;
 /// The time limit of a manual failover.
@@ -173,7 +173,7 @@ impl Run<'_> {
     fn crash_until_replaced(&mut self, master: Host) -> Result<(), Violation> {
         let replicas = self.world.linked_replicas(master);
         self.world.crash(master, HostState::Crashed);
-        self.await_writer(&replicas, EARLY_FAILOVER_MS + 6 * self.world.config.delays.max_ms)?;
+        self.await_writer(&replicas, FAST_FAILOVER_MS + 6 * self.world.config.delays.max_ms)?;
         self.world.start_process(master);
         Ok(())
     }

@@ -218,7 +218,7 @@ impl SentinelMonitoring<'_> {
         // A successor without replicas loses its writes if it also fails. With `appendfsync always`, it is better to
         // wait for this server, which may restart soon.
         let would_be_alone = !replication.is_replica() && replication.replica_count() < 2;
-        watch_state.allows_early_failover &=
+        watch_state.allows_fast_failover &=
             self.can_become_replica(acl) && !(settings.syncs_each_write() && would_be_alone);
         let is_loading = replication.data.is_incomplete();
         watch_state.was_master = replication.is_replica() && replication.target.lock().was_master;

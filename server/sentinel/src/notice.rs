@@ -122,7 +122,7 @@ pub struct WatchState {
     pub awaited_replicas: usize,
     /// The server will hold writes after a restart, and is able to become a replica. A Sentinel receives this only
     /// together with `link`, because Sentinels that send no link treat a refused connection as a crash.
-    pub allows_early_failover: bool,
+    pub allows_fast_failover: bool,
     /// The server is a master that is about to shut down, and asks for a successor.
     pub is_leaving: bool,
     /// The replication offset.
@@ -150,7 +150,7 @@ impl WatchState {
             is_planned_start: fields.flag("planned_start"),
             was_master: fields.flag("was_master"),
             awaited_replicas: fields.number("awaited").unwrap_or_default(),
-            allows_early_failover: fields.flag("early_failover"),
+            allows_fast_failover: fields.flag("early_failover"),
             is_leaving: fields.flag("leaving"),
             offset: fields.number("offset")?,
             stream_ended_ms: fields.number::<u32>("stream_ended_ms").map(i64::from),
@@ -160,15 +160,15 @@ impl WatchState {
 
     /// Returns the state to report to one Sentinel. `link` is its direct connection to this server, if it has one.
     pub fn for_sentinel(self, link: Option<EndpointsDigest>) -> WatchState {
-        let link = link.filter(|_| self.allows_early_failover);
-        WatchState { allows_early_failover: link.is_some(), link, ..self }
+        let link = link.filter(|_| self.allows_fast_failover);
+        WatchState { allows_fast_failover: link.is_some(), link, ..self }
     }
 }
 
 impl fmt::Display for WatchState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [holding, empty, early, leaving] =
-            [self.is_holding, self.started_empty, self.allows_early_failover, self.is_leaving].map(u8::from);
+            [self.is_holding, self.started_empty, self.allows_fast_failover, self.is_leaving].map(u8::from);
         write!(f, "role={},holding={holding},started_empty={empty}", name_of(self.role, &ROLE_STATES))?;
         write!(f, ",early_failover={early},leaving={leaving},offset={}", self.offset)?;
         let optional = [

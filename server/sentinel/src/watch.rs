@@ -518,7 +518,7 @@ impl SentinelWatch {
             is_planned_start: false,
             was_master: false,
             awaited_replicas: self.awaited_replicas(now_ms),
-            allows_early_failover: saved.is_some_and(|rules| rules.confirmations > 0),
+            allows_fast_failover: saved.is_some_and(|rules| rules.confirmations > 0),
             is_leaving: self.is_leaving,
             offset: 0,
             stream_ended_ms: None,

@@ -43,7 +43,7 @@ impl Shard {
     pub(super) fn blank_under_sentinel(timeout_ms: u32, directive: &str) -> Shard {
         let timeout = format!("down-after-milliseconds {timeout_ms}");
         let mut group = Group::start_with(&[Kind::Balas; 2], &[directive], &[Kind::Balas; 3], &[&timeout]);
-        group.wait_for_early_failover();
+        group.wait_for_fast_failover();
         let (second, first) = (group.servers.remove(1), group.servers.remove(0));
         Shard { first, second, others: group.sentinels }
     }

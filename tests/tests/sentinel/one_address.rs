@@ -35,7 +35,7 @@ fn the_address_follows_the_master_and_outlasts_the_sentinels() {
     let mut group = Group::start(&[Kind::Balas; 3], &[Kind::Balas], &["down-after-milliseconds 10000"]);
     let ports = [0, 1, 2].map(|at| (group.servers[at].port, open_port(&group.servers[at])));
     let proxy = Haproxy::start(SHIPPED, ports).unwrap();
-    group.wait_for_early_failover();
+    group.wait_for_fast_failover();
 
     client_of(&proxy, &group.servers[0]).ok(&["CONFIG", "REWRITE"]);
     group.servers[0].kill();

@@ -14,7 +14,7 @@ fn group(directives: &[&str]) -> Group {
 
 fn group_with_timeout(directives: &[&str], timeout: &str) -> Group {
     let group = Group::start_with(&[Kind::Balas; 2], directives, &[Kind::Balas; 3], &[timeout]);
-    group.wait_for_early_failover();
+    group.wait_for_fast_failover();
     let mut client = group.servers[0].client();
     client.ok(&["SET", "key", "value"]);
     assert_eq!(client.call(&["WAIT", "1", "30000"]).as_i64(), Some(1));

@@ -19,7 +19,7 @@ fn rewrite(node: &Server, removed: &str, added: &str) {
 fn stopped_after_failover(has_new_servers: bool, has_new_sentinels: bool) -> Group {
     let settings = ["down-after-milliseconds 2000"];
     let mut group = Group::start_with(&[Kind::Balas; 2], &["appendonly yes"], &[Kind::Balas; 3], &settings);
-    group.wait_for_early_failover();
+    group.wait_for_fast_failover();
     let first = group.servers[0].port;
     let record = group.servers[0].dir.join(format!("replication-{first}.state"));
     wait_until("the master has recorded its replica", SOON, || {
@@ -74,7 +74,7 @@ fn the_last_master_wins_although_it_starts_last() {
 fn forgotten_successor() -> (Group, usize, usize) {
     let settings = ["down-after-milliseconds 2000"];
     let mut group = Group::start_with(&[Kind::Balas; 3], &["appendonly yes"], &[Kind::Balas; 3], &settings);
-    group.wait_for_early_failover();
+    group.wait_for_fast_failover();
     let first = group.servers[0].port;
     group.servers[0].kill();
     let successor = group.wait_for_master_after(first);
@@ -145,7 +145,7 @@ fn only_a_server_of_the_same_history_is_shown_to_sentinels() {
 #[test]
 fn a_sentinel_learns_of_a_new_replica_before_its_next_info() {
     let group = Group::start(&[Kind::Balas; 2], &[Kind::Balas], &[]);
-    group.wait_for_early_failover();
+    group.wait_for_fast_failover();
     group.sentinels[0].ok(&["SENTINEL", "DEBUG", "INFO-PERIOD", "3600000"]);
     let replica = Server::start(Kind::Balas, &[]);
     replica.ok(&["REPLICAOF", "127.0.0.1", &group.servers[0].port.to_string()]);

@@ -60,7 +60,7 @@ fn a_mixed_group_survives_a_crash_a_hang_and_restarts() {
 fn a_crash_is_noticed_before_down_after_milliseconds() {
     balas_tests::missing::needs_linux_build("fast failover");
     let mut group = Group::start(&[Kind::Balas; 3], &[Kind::Balas; 3], &["down-after-milliseconds 3600000"]);
-    group.wait_for_early_failover();
+    group.wait_for_fast_failover();
     let old = group.servers[0].port;
     group.servers[0].kill();
     group.wait_for_master_after(old);
@@ -260,7 +260,7 @@ fn settings_that_two_clients_change_at_once_are_all_stored() {
 #[test]
 fn a_sentinel_continues_while_its_file_cannot_be_saved() {
     let mut group = Group::start(&[Kind::Balas; 3], &[Kind::Balas], &[]);
-    group.wait_for_early_failover();
+    group.wait_for_fast_failover();
     let path = group.sentinels[0].dir.join("redis.conf");
     let other = group.sentinels[0].dir.join("moved");
     std::fs::rename(&path, &other).expect("it exists");
@@ -290,7 +290,7 @@ fn scripts_are_run_with_events_and_a_hanging_one_is_killed() {
     std::fs::set_permissions(&script, std::fs::Permissions::from_mode(0o700)).expect("its owner");
     let setting = format!("notification-script {}", script.display());
     let mut group = Group::start(&[Kind::Balas; 2], &[Kind::Balas], &[&setting]);
-    group.wait_for_early_failover();
+    group.wait_for_fast_failover();
     let sentinel = &group.sentinels[0];
     sentinel.ok(&["SENTINEL", "DEBUG", "script-max-runtime", "1000"]);
     let mut subscriber = sentinel.client();

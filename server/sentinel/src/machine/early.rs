@@ -71,7 +71,7 @@ impl Master {
     /// fast failover.
     pub(super) fn note_link(&mut self, cx: &mut Cx<'_>, endpoints: Option<EndpointsDigest>) {
         self.server.link.set_peers_endpoints(endpoints);
-        if std::mem::replace(&mut self.allows_early_failover, endpoints.is_some()) != endpoints.is_some() {
+        if std::mem::replace(&mut self.allows_fast_failover, endpoints.is_some()) != endpoints.is_some() {
             let can = if endpoints.is_some() { "can" } else { "cannot" };
             let text = format!("If the master {} crashes, it {can} be replaced early", self.profile.name);
             cx.out.push(Action::Log { level: LogLevel::Notice, text });

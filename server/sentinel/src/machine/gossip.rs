@@ -202,7 +202,7 @@ impl Master {
         self.objectively_down = Default::default();
         self.restarted_ms = None;
         self.run = None;
-        self.allows_early_failover = false;
+        self.allows_fast_failover = false;
         self.histories = Default::default();
         self.early_reason = None;
         self.is_overdue = false;

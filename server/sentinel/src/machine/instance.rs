@@ -251,7 +251,7 @@ pub(super) struct Master {
     pub restarted_ms: Option<i64>,
     pub run: Option<MasterPosition>,
     /// Whether the master allows a fast failover, as last logged.
-    pub allows_early_failover: bool,
+    pub allows_fast_failover: bool,
     pub histories: RecentReplIds,
     pub early_reason: Option<FastFailoverReason>,
     /// The master is down according to Redis' rules. Until then, only a fast failover is allowed.

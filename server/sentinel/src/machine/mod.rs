@@ -166,7 +166,7 @@ impl Machine {
             objectively_down: Default::default(),
             restarted_ms: None,
             run: None,
-            allows_early_failover: false,
+            allows_fast_failover: false,
             histories: Default::default(),
             early_reason: None,
             is_overdue: false,

@@ -227,7 +227,7 @@ impl Master {
         if let Some(verdict) = self.verdict(cx).filter(|_| link.is_some()) {
             // The reply contains the offset that a replica needs for a fast failover. Just after startup, poll quickly
             // to learn when the master has saved its restart rules.
-            let is_saving = self.is_alert(cx.steady_ms) && !self.allows_early_failover;
+            let is_saving = self.is_alert(cx.steady_ms) && !self.allows_fast_failover;
             let period_ms = if is_saving { QUICK_INFO_MS } else { timing.ping_ms };
             let notice = Notice { verdict, link, ..notice.clone() };
             self.server.send_notice(cx, publish, &notice, period_ms);

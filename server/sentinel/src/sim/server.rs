@@ -163,7 +163,7 @@ impl Server {
 
     pub(super) fn watch_state(&self, now_ms: i64, writes: &Writes) -> WatchState {
         let mut watch_state = self.watch.state(now_ms, self.saved);
-        watch_state.allows_early_failover &= self.can_log_in;
+        watch_state.allows_fast_failover &= self.can_log_in;
         watch_state.may_lack_data =
             self.master.is_none() && self.lineage.terms.iter().all(|term| term.is_provisional);
         watch_state.started_empty = watch_state.may_lack_data;
