@@ -4,7 +4,7 @@
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use protocol::reply::write_command;
-use protocol::request::{Limits, RequestParser, ParseStep};
+use protocol::request::{Limits, ParseStep, RequestParser};
 use protocol::slot_of;
 use std::hint::black_box;
 
@@ -22,7 +22,11 @@ fn parse(bytes: &[u8], progress: &mut RequestParser) -> usize {
     while start < bytes.len() {
         progress.reset();
         match progress.advance(&bytes[start..], &LIMITS) {
-            Ok(ParseStep::Command { consumed } | ParseStep::Inline { consumed, .. } | ParseStep::Nothing { consumed }) => {
+            Ok(
+                ParseStep::Command { consumed }
+                | ParseStep::Inline { consumed, .. }
+                | ParseStep::Nothing { consumed },
+            ) => {
                 black_box(&progress.ranges);
                 start += consumed;
                 count += 1;

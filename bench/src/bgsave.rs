@@ -2,8 +2,8 @@
 
 use crate::clock::{Stopwatch, sleep_ms, sleep_us};
 use crate::error::BenchError;
-use crate::metrics::Metric;
 use crate::memory::{self, VALUE_BYTES};
+use crate::metrics::Metric;
 use crate::proc;
 use crate::server::Server;
 use protocol::reply::write_command;

@@ -3,8 +3,8 @@
 
 use crate::clock::{Stopwatch, sleep_ms};
 use crate::error::BenchError;
-use crate::metrics::Metric;
 use crate::memory::{KEY_BYTES, key};
+use crate::metrics::Metric;
 use crate::proc;
 use crate::server::{Server, Setup};
 use client::{Client, Value};

@@ -91,8 +91,7 @@ impl Sentinel {
             &file,
             format!("bind 127.0.0.1\nport {port}\n{monitor}\nsentinel down-after-milliseconds m 5000\n"),
         )?;
-        let process =
-            Process::with_log(Command::new(program).arg(file).arg("--sentinel"), &dir.join("log"))?;
+        let process = Process::with_log(Command::new(program).arg(file).arg("--sentinel"), &dir.join("log"))?;
         Ok(Sentinel { _process: process, _dir: dir, reserved })
     }
 

@@ -2,8 +2,8 @@
 
 use crate::clock::{Stopwatch, sleep_ms};
 use crate::error::BenchError;
-use crate::metrics::Metric;
 use crate::memory;
+use crate::metrics::Metric;
 use crate::server::{Server, Setup};
 use std::path::Path;
 

@@ -205,9 +205,9 @@ impl<Id: Clone + PartialEq> ReplicaRoster<Id> {
                 (replica.state, replica.is_electable) = (State::Joining(None), true)
             }
             Some(replica) => replica.is_electable = true,
-            None => {
-                self.awaited.push(AwaitedReplica { is_electable: true, ..AwaitedReplica::new(id, State::Joining(None)) })
-            }
+            None => self
+                .awaited
+                .push(AwaitedReplica { is_electable: true, ..AwaitedReplica::new(id, State::Joining(None)) }),
         }
     }
 
@@ -216,7 +216,10 @@ impl<Id: Clone + PartialEq> ReplicaRoster<Id> {
     /// Requires: `round` was read while replies waited for all of [`ReplicaRoster::awaited`].
     pub fn review(&mut self, round: ReviewRound, peers: &[RosterReplica<Id>]) -> Vec<(Id, RosterChange)> {
         let is_first = self.last.is_none();
-        let last = self.last.replace(round).unwrap_or(ReviewRound { now_ms: round.now_ms, ..ReviewRound::default() });
+        let last = self
+            .last
+            .replace(round)
+            .unwrap_or(ReviewRound { now_ms: round.now_ms, ..ReviewRound::default() });
         let mut staying = self.awaited.iter().filter(|replica| !replica.is_dropped()).count();
         let mut changes = Vec::new();
         for replica in &mut self.awaited {
@@ -261,7 +264,7 @@ impl<Id: Clone + PartialEq> ReplicaRoster<Id> {
             }
         }
         for replica in &mut self.awaited {
-        replica.has_returned = false;
+            replica.has_returned = false;
         }
         self.forget_complete();
     }

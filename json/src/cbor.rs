@@ -1,7 +1,7 @@
 //! Reads the CBOR in which Redis 8.8 saves documents. Arrays of numbers can be the typed arrays of RFC 8746.
 
 use crate::parse::MAX_STORED_DEPTH;
-use crate::value::{PackedType, Names, Number, Value};
+use crate::value::{Names, Number, PackedType, Value};
 use ciborium_ll::{Decoder, Header, simple};
 
 /// CBOR tags for little-endian typed arrays. The BF16 tag is specific to Redis.

@@ -19,12 +19,12 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use protocol::{Module, Slot};
 
-use crate::key_counts::{KeyCounts, EarliestFieldExpiries, HiddenSlots, VisibleKeyCounts};
 use crate::compressor::Compression;
 use crate::db::cells::Cells;
 use crate::db::slot::SlotData;
 use crate::db::snapshot::Snapshots;
 use crate::entry::Entry;
+use crate::key_counts::{EarliestFieldExpiries, HiddenSlots, KeyCounts, VisibleKeyCounts};
 use crate::linear::reversed;
 use crate::object::Object;
 use crate::partitions::Partitions;

@@ -4,12 +4,12 @@
 //! no snapshot copy, log entry or notification. A pass keeps only cursors between steps, so any command may run in
 //! between.
 
-pub use crate::defragmenter::{BlockContent, IsSparse, DefragCounts};
+pub use crate::defragmenter::{BlockContent, DefragCounts, IsSparse};
 
 use crate::db::Keyspace;
 use crate::db::slot::SlotData;
+use crate::defragmenter::{Defragmenter, ResumePoint};
 use crate::entry::Entry;
-use crate::defragmenter::{ResumePoint, Defragmenter};
 use crate::table::Item;
 use protocol::slot::Slot;
 
@@ -107,11 +107,14 @@ impl SlotCursor {
         }
         loop {
             if let Some(PartlyMovedValue { key, from }) = self.unfinished.pop() {
-                let stopped_at = data.entry_to_move(&key).and_then(|entry| move_value(entry, from, defragmenter));
+                let stopped_at =
+                    data.entry_to_move(&key).and_then(|entry| move_value(entry, from, defragmenter));
                 self.unfinished.extend(stopped_at.map(|from| PartlyMovedValue { key, from }));
             } else {
                 let (left, unfinished) = (self.buckets_left.unwrap_or(usize::MAX), &mut self.unfinished);
-                let visit = |entry: &mut Entry, defragmenter: &mut Defragmenter| unfinished.extend(move_key(entry, defragmenter));
+                let visit = |entry: &mut Entry, defragmenter: &mut Defragmenter| {
+                    unfinished.extend(move_key(entry, defragmenter))
+                };
                 self.buckets_left = Some(data.defragment_table(left, defragmenter, visit));
             }
             let is_complete = self.buckets_left == Some(0) && self.unfinished.is_empty();

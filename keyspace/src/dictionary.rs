@@ -133,7 +133,8 @@ impl Dictionary {
 
     /// Returns whether this is a non-empty dictionary that no stored string uses.
     pub(crate) fn is_unused(&self) -> bool {
-        self.number != EMPTY && DICTIONARY_SLOTS[usize::from(self.number)].counts.users.load(Relaxed) == HANDLE
+        self.number != EMPTY
+            && DICTIONARY_SLOTS[usize::from(self.number)].counts.users.load(Relaxed) == HANDLE
     }
 }
 
@@ -258,13 +259,16 @@ pub struct CompressionTotals {
 
 impl CompressionTotals {
     pub fn now() -> CompressionTotals {
-        DICTIONARY_SLOTS.iter().fold(CompressionTotals::default(), |sum, DictionarySlot { content, counts }| CompressionTotals {
-            strings: sum.strings + (counts.users.load(Relaxed) & !HANDLE),
-            plain_bytes: sum.plain_bytes + counts.plain_bytes.load(Relaxed),
-            stored_bytes: sum.stored_bytes + counts.stored_bytes.load(Relaxed),
-            saved_bytes: sum.saved_bytes + counts.saved_bytes.load(Relaxed),
-            dictionaries: sum.dictionaries + u64::from(content.load().is_some()),
-        })
+        DICTIONARY_SLOTS.iter().fold(
+            CompressionTotals::default(),
+            |sum, DictionarySlot { content, counts }| CompressionTotals {
+                strings: sum.strings + (counts.users.load(Relaxed) & !HANDLE),
+                plain_bytes: sum.plain_bytes + counts.plain_bytes.load(Relaxed),
+                stored_bytes: sum.stored_bytes + counts.stored_bytes.load(Relaxed),
+                saved_bytes: sum.saved_bytes + counts.saved_bytes.load(Relaxed),
+                dictionaries: sum.dictionaries + u64::from(content.load().is_some()),
+            },
+        )
     }
 }
 

@@ -22,8 +22,8 @@ use std::ops::Range;
 
 use protocol::number::parse_i64;
 
-use crate::dictionary::{Compressed, CompressedString, LENGTHS};
 use crate::defragmenter::Defragmenter;
+use crate::dictionary::{Compressed, CompressedString, LENGTHS};
 use crate::object::{Object, Packing, SharedObject, Type, TypedValue};
 use crate::prefetch::{Address, CACHE_LINE, prefetch};
 use crate::table::Item;
@@ -79,7 +79,12 @@ impl<'a> NewValue<'a> {
 
     /// Calls `write` with the value in the form in which a block stores it.
     #[inline]
-    fn store<R>(self, key_len: usize, expires: bool, write: impl FnOnce(StoredValue<'_, SharedObject>) -> R) -> R {
+    fn store<R>(
+        self,
+        key_len: usize,
+        expires: bool,
+        write: impl FnOnce(StoredValue<'_, SharedObject>) -> R,
+    ) -> R {
         let string = |bytes: &'a [u8], tag| match bytes.len() {
             len @ 0..=INLINE_MAX if !is_smaller_as_object(len, key_len, expires) => {
                 StoredValue::String { bytes, tag }
@@ -342,7 +347,9 @@ impl Entry {
     pub fn string_encoding(&self) -> Option<StringEncoding> {
         match self.0.parts().value {
             StoredValue::Int(_) => Some(StringEncoding::Int),
-            StoredValue::String { bytes, tag: 0 } if bytes.len() <= EMBSTR_MAX => Some(StringEncoding::Embstr),
+            StoredValue::String { bytes, tag: 0 } if bytes.len() <= EMBSTR_MAX => {
+                Some(StringEncoding::Embstr)
+            }
             _ => (self.type_of() == Type::String).then_some(StringEncoding::Raw),
         }
     }

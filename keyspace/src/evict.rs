@@ -331,8 +331,10 @@ impl Evictor {
             let (db, start) = (population.db.index(), found.len());
             // A candidate from a large database represents more keys, so it wins proportionally more ties.
             let sampled_share = self.sample_keys.min(population.keys) as f32 / population.keys as f32;
-            let source =
-                self.sources.entry(db).or_insert_with(|| DbSampler { sweep: SampleCursor::new(rng), victims_left: 0 });
+            let source = self
+                .sources
+                .entry(db)
+                .or_insert_with(|| DbSampler { sweep: SampleCursor::new(rng), victims_left: 0 });
             source.sweep.sample(population, read_keys, gives_up, |slot, entry| {
                 let stamp = policy.stamp(entry);
                 found.push(Candidate {

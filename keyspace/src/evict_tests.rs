@@ -150,7 +150,8 @@ fn each_policy_waits_for_the_only_slot_and_finds_its_only_expiring_key() {
     }
     for policy in Policy::ALL.into_iter().filter(|policy| *policy != Policy::NoEviction) {
         let (mut evictor, mut rng) = (Evictor::default(), fastrand::Rng::with_seed(2));
-        let (config, held) = (EvictionConfig { policy, ..EvictionConfig::default() }, std::cell::Cell::new(Some(lock())));
+        let (config, held) =
+            (EvictionConfig { policy, ..EvictionConfig::default() }, std::cell::Cell::new(Some(lock())));
         assert_eq!(evictor.pick(&keyspace, config, NOW_MS, &mut rng, &|| true).err(), Some(NoVictim::GaveUp));
         let victim = evictor.pick(&keyspace, config, NOW_MS, &mut rng, &|| held.take().is_none()).unwrap();
         assert!(!policy.is_volatile() || number(&victim) == 21);
@@ -177,8 +178,10 @@ fn the_oldest_key_is_found_if_it_is_alone_in_its_database() {
         let mut guard = keyspace.dbs()[db].lock_write(Slot::of(&key(n)));
         guard.upsert(&key(n), NewValue::Int(n), None).0.set_access(lru(used_ms));
     }
-    let (config, rng) =
-        (EvictionConfig { policy: Policy::AllkeysLru, ..EvictionConfig::default() }, &mut fastrand::Rng::with_seed(1));
+    let (config, rng) = (
+        EvictionConfig { policy: Policy::AllkeysLru, ..EvictionConfig::default() },
+        &mut fastrand::Rng::with_seed(1),
+    );
     assert_eq!(number(&Evictor::default().pick(&keyspace, config, NOW_MS, rng, &|| false).unwrap()), 0);
 }
 

@@ -227,7 +227,8 @@ impl StreamCycle {
     fn next_slot<'k>(&mut self, keyspace: &'k Keyspace) -> Option<SlotGuard<'k>> {
         loop {
             let db = keyspace.db(self.db)?;
-            let Some(slot) = db.extended_stream_counts().and_then(|key_counts| key_counts.next(self.slot)) else {
+            let Some(slot) = db.extended_stream_counts().and_then(|key_counts| key_counts.next(self.slot))
+            else {
                 (self.db, self.slot, self.key) = (self.db + 1, 0, None);
                 continue;
             };

@@ -260,7 +260,8 @@ mod tests {
 
     #[test]
     fn hidden_slots_are_neither_counted_nor_found() {
-        let (key_counts, hidden) = (key_counts(&[(3, 2), (4, 5), (130, 7), (16_000, 1)]), HiddenSlots::default());
+        let (key_counts, hidden) =
+            (key_counts(&[(3, 2), (4, 5), (130, 7), (16_000, 1)]), HiddenSlots::default());
         hidden.set([4].into_iter().chain(128..256).filter_map(Slot::new));
         let visible = VisibleKeyCounts { key_counts: &key_counts, hidden: &hidden };
         assert_eq!((visible.total(), visible.next(4).map(Slot::get)), (3, Some(16_000)));
@@ -272,7 +273,8 @@ mod tests {
         let mut rng = fastrand::Rng::with_seed(3);
         let hidden = &HiddenSlots::default();
         assert_eq!(VisibleKeyCounts { key_counts: &key_counts(&[]), hidden }.pick(&mut rng), None);
-        let key_counts = VisibleKeyCounts { key_counts: &key_counts(&[(3, 100), (130, 300), (16_000, 600)]), hidden };
+        let key_counts =
+            VisibleKeyCounts { key_counts: &key_counts(&[(3, 100), (130, 300), (16_000, 600)]), hidden };
         let mut drawn = [0; 3];
         for _ in 0..10_000 {
             let slot = key_counts.pick(&mut rng).unwrap().get();

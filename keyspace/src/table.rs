@@ -34,8 +34,8 @@ use crate::linear::{bucket_of, depth_of};
 use std::mem;
 use std::ops::Range;
 
-use crate::hash::hash;
 use crate::defragmenter::Defragmenter;
+use crate::hash::hash;
 use crate::prefetch::{Address, prefetch, prefetch_all};
 
 /// An item of a table. It must be one word with a niche, so that a bucket fits into a cache line.
@@ -547,7 +547,9 @@ impl<T: Item> Root<T> {
         }
         let (mark, index) = (fingerprint(hash), self.index_of(hash));
         let mut chain = self.bucket(index).chain().enumerate();
-        chain.find_map(|(depth, bucket)| Some(ItemLocation { index, depth, place: bucket.place_of(mark, key)? }))
+        chain.find_map(|(depth, bucket)| {
+            Some(ItemLocation { index, depth, place: bucket.place_of(mark, key)? })
+        })
     }
 
     #[inline]

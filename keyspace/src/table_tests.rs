@@ -158,7 +158,8 @@ fn fingerprints_find_their_places() {
     assert_eq!(marks.first_free(), None);
     assert!(marks.places_of(9).collect::<Vec<_>>().starts_with(&[0]));
     for mark in 1..=255 {
-        let true_places: Vec<usize> = (0..BUCKET_CAPACITY).filter(|&place| marks.get(place) == mark).collect();
+        let true_places: Vec<usize> =
+            (0..BUCKET_CAPACITY).filter(|&place| marks.get(place) == mark).collect();
         let found: Vec<usize> = marks.places_of(mark).collect();
         assert!(true_places.iter().all(|place| found.contains(place)), "mark {mark}");
         assert!(found.iter().all(|&place| place < BUCKET_CAPACITY));

@@ -104,7 +104,10 @@ impl BaseOrigin {
     /// Infers the writer from the root path of a JSON.SET in a command-format base. Valkey writes `.`, and Balas writes
     /// `$`.
     pub fn of_commands(root: &[u8]) -> BaseOrigin {
-        BaseOrigin { writer: if root == b"." { JsonWriteOrigin::Valkey } else { JsonWriteOrigin::Balas }, ..BaseOrigin::default() }
+        BaseOrigin {
+            writer: if root == b"." { JsonWriteOrigin::Valkey } else { JsonWriteOrigin::Balas },
+            ..BaseOrigin::default()
+        }
     }
 }
 
@@ -125,7 +128,7 @@ pub fn name_of(rules: JsonSemantics) -> &'static str {
 
 /// One way to replay the tail. [`JsonWriteOrigin::Unknown`] uses Redis' rules, as Balas 0.3 did.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Attempt {
+pub enum ReplayAttempt {
     /// The files or `json-log-rules` name the writer.
     Certain(JsonWriteOrigin),
     /// Ends at the first command that this writer cannot have logged.
@@ -134,9 +137,10 @@ pub enum Attempt {
     Lenient(JsonWriteOrigin),
 }
 
-impl Attempt {
+impl ReplayAttempt {
     pub fn writer(self) -> JsonWriteOrigin {
-        let (Attempt::Certain(writer) | Attempt::Strict(writer) | Attempt::Lenient(writer)) = self;
+        let (ReplayAttempt::Certain(writer) | ReplayAttempt::Strict(writer) | ReplayAttempt::Lenient(writer)) =
+            self;
         writer
     }
 
@@ -195,17 +199,20 @@ impl Boundaries {
     }
 
     /// Returns the ways to replay the tail, starting with the most likely one.
-    pub fn attempts(&self, base: BaseOrigin) -> Vec<Attempt> {
+    pub fn attempts(&self, base: BaseOrigin) -> Vec<ReplayAttempt> {
         match self.writer_of_tail(base) {
-            JsonWriteOrigin::Balas => vec![Attempt::Certain(JsonWriteOrigin::Balas)],
-            JsonWriteOrigin::Valkey => vec![Attempt::Strict(JsonWriteOrigin::Valkey), Attempt::Strict(JsonWriteOrigin::Unknown)],
-            JsonWriteOrigin::Unknown => vec![
-                Attempt::Strict(JsonWriteOrigin::Unknown),
-                Attempt::Strict(JsonWriteOrigin::Valkey),
-                Attempt::Lenient(JsonWriteOrigin::Unknown),
+            JsonWriteOrigin::Balas => vec![ReplayAttempt::Certain(JsonWriteOrigin::Balas)],
+            JsonWriteOrigin::Valkey => vec![
+                ReplayAttempt::Strict(JsonWriteOrigin::Valkey),
+                ReplayAttempt::Strict(JsonWriteOrigin::Unknown),
             ],
-            redis if base.may_be_balas => vec![Attempt::Lenient(redis)],
-            redis => vec![Attempt::Strict(redis)],
+            JsonWriteOrigin::Unknown => vec![
+                ReplayAttempt::Strict(JsonWriteOrigin::Unknown),
+                ReplayAttempt::Strict(JsonWriteOrigin::Valkey),
+                ReplayAttempt::Lenient(JsonWriteOrigin::Unknown),
+            ],
+            redis if base.may_be_balas => vec![ReplayAttempt::Lenient(redis)],
+            redis => vec![ReplayAttempt::Strict(redis)],
         }
     }
 

@@ -67,7 +67,12 @@ fn entry(out: &mut Vec<u8>, entry: &Entry) {
 }
 
 /// Like [`entries`], for a large value whose slot is no longer locked.
-pub fn parts_in_pieces(out: &mut StreamingBuffer<'_, '_>, key: &[u8], expire_at_ms: Option<i64>, value: ValueRef<'_>) {
+pub fn parts_in_pieces(
+    out: &mut StreamingBuffer<'_, '_>,
+    key: &[u8],
+    expire_at_ms: Option<i64>,
+    value: ValueRef<'_>,
+) {
     let bytes = match value {
         ValueRef::String(string) if string.len() > STRING_PIECE_BYTES => string.to_bytes(),
         _ => return rebuild::parts_in_pieces(out, key, expire_at_ms, value),

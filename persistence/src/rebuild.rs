@@ -5,13 +5,13 @@ use std::ops::Range;
 
 use keyspace::table::Item;
 use keyspace::{Entry, Object, ValueRef, with_value};
-use protocol::request::{Limits, RequestParser, ParseStep};
+use protocol::request::{Limits, ParseStep, RequestParser};
 
 use crate::aof::commands::command;
 use crate::pieces::StreamingBuffer;
 use crate::rdb::types::stream::rebuild::StreamRebuild;
 use crate::rdb::types::{Codec, string};
-use crate::rdb::{ValueBody, RawKey, RdbError, Value};
+use crate::rdb::{RawKey, RdbError, Value, ValueBody};
 
 /// Appends the commands that create an entry.
 pub fn entry(out: &mut Vec<u8>, entry: &Entry) {
@@ -90,7 +90,12 @@ fn raw_part(
 }
 
 /// Like [`entry`], for the parts of a large entry whose slot is no longer locked.
-pub fn parts_in_pieces(out: &mut StreamingBuffer<'_, '_>, key: &[u8], expire_at_ms: Option<i64>, value: ValueRef<'_>) {
+pub fn parts_in_pieces(
+    out: &mut StreamingBuffer<'_, '_>,
+    key: &[u8],
+    expire_at_ms: Option<i64>,
+    value: ValueRef<'_>,
+) {
     match value {
         ValueRef::Int(n) => string::rebuild(out, key, n.to_string().as_bytes()),
         ValueRef::String(value) => string::rebuild(out, key, &value.to_bytes()),

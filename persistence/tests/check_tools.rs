@@ -184,7 +184,7 @@ fn reports_of_multi_part_aofs_are_those_of_redis() {
             write();
             let arguments: Vec<_> = flags.iter().copied().chain([name]).collect();
             let (theirs, their_code) = stock("redis-check-aof", &arguments, "y\n");
-            // Redis 7.0 prints the name of the base without its folder, and Redis 7.2 with it.
+            // Redis 7.0 prints the name of the base without its directory, and Redis 7.2 with it.
             let path = format!("RDB file {}", dir.join("b").display());
             assert_eq!(
                 without_explanations(&String::from_utf8_lossy(&ours)).replace(&path, "RDB file b"),

@@ -80,14 +80,18 @@ fn is_prefix(bytes: &[u8]) -> bool {
 /// Returns whether a server with these semantics would get the same result as Balas from the logged command `name`.
 pub fn is_safe_for(rules: JsonSemantics, name: &[u8]) -> bool {
     !is_write(name)
-        || SemanticsMark::of(name).map_or(rules == JsonSemantics::Redis, |mark| mark.is_portable || mark.rules == rules)
+        || SemanticsMark::of(name)
+            .map_or(rules == JsonSemantics::Redis, |mark| mark.is_portable || mark.rules == rules)
 }
 
 impl SemanticsMark {
     /// Returns the mark in the name of a command.
     pub fn of(name: &[u8]) -> Option<SemanticsMark> {
         let both = |rules| [false, true].map(|is_portable| SemanticsMark { rules, is_portable });
-        [JsonSemantics::Redis, JsonSemantics::Valkey].into_iter().flat_map(both).find(|mark| name.starts_with(mark.prefix()))
+        [JsonSemantics::Redis, JsonSemantics::Valkey]
+            .into_iter()
+            .flat_map(both)
+            .find(|mark| name.starts_with(mark.prefix()))
     }
 
     fn prefix(self) -> &'static [u8; PREFIX_LEN] {
@@ -116,7 +120,9 @@ mod tests {
 
     #[test]
     fn a_marked_name_is_the_same_command() {
-        for (rules, other) in [(JsonSemantics::Redis, JsonSemantics::Valkey), (JsonSemantics::Valkey, JsonSemantics::Redis)] {
+        for (rules, other) in
+            [(JsonSemantics::Redis, JsonSemantics::Valkey), (JsonSemantics::Valkey, JsonSemantics::Redis)]
+        {
             for is_portable in [false, true] {
                 let (mark, plain) = (SemanticsMark { rules, is_portable }, b"JSON.SET");
                 let name = mark.on(plain);
@@ -133,6 +139,8 @@ mod tests {
             assert_eq!(SemanticsMark::of(name), None);
             assert!(is_safe_for(JsonSemantics::Redis, name) && !is_safe_for(JsonSemantics::Valkey, name));
         }
-        assert!(is_safe_for(JsonSemantics::Valkey, b"SET") && is_safe_for(JsonSemantics::Valkey, b"JSON.GET"));
+        assert!(
+            is_safe_for(JsonSemantics::Valkey, b"SET") && is_safe_for(JsonSemantics::Valkey, b"JSON.GET")
+        );
     }
 }

@@ -39,7 +39,7 @@ mod decode;
 
 pub use absent::UnsupportedType;
 pub use args::{ArgVec, Args, Argv};
-pub use decode::{Decoder, InvalidReply, Limits, SkippedReply, ReplySkipper};
+pub use decode::{Decoder, InvalidReply, Limits, ReplySkipper, SkippedReply};
 pub use error::{ErrorKind, ReplyError};
 pub use module::{Module, Modules};
 pub use reply::{Reply, Resp};

@@ -23,7 +23,12 @@ struct ModuleInfo {
 }
 
 const TABLE: [ModuleInfo; Module::ALL.len()] = [
-    ModuleInfo { name: "ReJSON", version: 80800, witness: "JSON.SET", libraries: &["rejson", "redisjson", "json"] },
+    ModuleInfo {
+        name: "ReJSON",
+        version: 80800,
+        witness: "JSON.SET",
+        libraries: &["rejson", "redisjson", "json"],
+    },
     ModuleInfo {
         name: "bf",
         version: 80800,

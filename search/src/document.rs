@@ -1,6 +1,6 @@
 //! The values that an index needs from a key. They are extracted under the slot lock, and analyzed after its release.
 
-use crate::definition::{Definition, Field, FieldKind, DocumentProperties};
+use crate::definition::{Definition, DocumentProperties, Field, FieldKind};
 use crate::error::DocumentError;
 use crate::expression::Value;
 use crate::vector::VectorSpace;

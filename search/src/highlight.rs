@@ -196,7 +196,11 @@ impl HighlightOptions {
             deadline.spend(1 + query_terms.patterns.len() * bytes.len())?;
             let word = words::normalized(&text[bytes.clone()]);
             if !self.stop_words.contains(&word) {
-                let clause = query_terms.clause_of(&word, field & self.stemmed != 0, field & query_terms.phonetic != 0);
+                let clause = query_terms.clause_of(
+                    &word,
+                    field & self.stemmed != 0,
+                    field & query_terms.phonetic != 0,
+                );
                 marks.extend(clause.map(|clause| WordMatch { bytes, position, clause }));
                 position += 1;
             }
@@ -231,7 +235,11 @@ impl HighlightOptions {
 
     /// Returns the fragments that match the most distinct clauses, in text order. Each range includes the surrounding
     /// context.
-    fn best_fragments<'m>(&self, text: &[u8], marks: &'m [WordMatch]) -> Vec<(Range<usize>, &'m [WordMatch])> {
+    fn best_fragments<'m>(
+        &self,
+        text: &[u8],
+        marks: &'m [WordMatch],
+    ) -> Vec<(Range<usize>, &'m [WordMatch])> {
         let mut best = Vec::from_iter(marks.chunk_by(|a, b| b.position - a.position <= FRAGMENT_GAP));
         best.sort_by_cached_key(|marks| {
             Reverse(BTreeSet::from_iter(marks.iter().map(|mark| mark.clause)).len())

@@ -46,7 +46,7 @@ pub use definition::{Definition, KeyType};
 pub use document::{Document, Source};
 pub use error::Error;
 pub use hits::{Hit, Hits};
-pub use index::{Analysis, Index, MergeScheduler, DocumentReader, Visibility};
+pub use index::{Analysis, DocumentReader, Index, MergeScheduler, Visibility};
 pub use node_options::NodeOptions;
 pub use request::Request;
 pub use shared::transient_bytes;

@@ -42,7 +42,8 @@ impl<T: Clone + Default> Page<T> {
     fn edit(&mut self, item_bytes: usize) -> &mut [T] {
         if !self.items.is_unique() {
             self.items.header.set(self.items.slice.len() * item_bytes);
-            self.items = Arc::from_header_and_iter(TransientMemory::default(), self.items.slice.iter().cloned());
+            self.items =
+                Arc::from_header_and_iter(TransientMemory::default(), self.items.slice.iter().cloned());
         }
         &mut Arc::get_mut(&mut self.items).expect("it has one owner").slice
     }

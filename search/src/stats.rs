@@ -1,6 +1,6 @@
 //! Index statistics, and the FT.INFO reply.
 
-use crate::definition::{Definition, Field, KeyType, FieldKind};
+use crate::definition::{Definition, Field, FieldKind, KeyType};
 use crate::reply::reply_to;
 use crate::wire::{Reader, Writer};
 use crate::words::{Language, StopWords};

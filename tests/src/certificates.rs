@@ -4,7 +4,7 @@ use crate::dir::TempDir;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use std::fs;
 
-/// An authority that signs certificates, and the folder with all files.
+/// An authority that signs certificates, and the directory with all files.
 pub struct Authority {
     pub dir: TempDir,
     issuer: Issuer<'static, KeyPair>,

@@ -145,8 +145,7 @@ impl Cluster {
         // nodes.conf is such a stall.
         wait_until("no node has just saved its configuration", SOON, || {
             self.running().all(|node| {
-                let saved =
-                    std::fs::metadata(node.dir.join("nodes.conf")).and_then(|file| file.modified());
+                let saved = std::fs::metadata(node.dir.join("nodes.conf")).and_then(|file| file.modified());
                 saved.expect("nodes.conf").elapsed().is_ok_and(|age| age > Duration::from_secs(3))
             })
         });

@@ -1,10 +1,10 @@
-//! Temporary folders.
+//! Temporary directories.
 
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// An empty folder, removed with its content when dropped.
+/// An empty directory, removed with its content when dropped.
 #[derive(Debug)]
 pub struct TempDir(PathBuf);
 
@@ -24,7 +24,7 @@ impl TempDir {
         }
     }
 
-    /// The path of a file in this folder, as text for command lines and configuration files.
+    /// The path of a file in this directory, as text for command lines and configuration files.
     pub fn file(&self, name: &str) -> String {
         self.0.join(name).display().to_string()
     }

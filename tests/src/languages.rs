@@ -15,7 +15,7 @@ const TIMEOUT_S: &str = "240";
 pub enum Language {
     /// Run by `BALAS_PYTHON`.
     Python,
-    /// Run by `node` in `PATH`, with the packages in the folder `BALAS_NODE_MODULES`.
+    /// Run by `node` in `PATH`, with the packages in the directory `BALAS_NODE_MODULES`.
     JavaScript,
 }
 
@@ -39,7 +39,7 @@ impl Language {
 fn command(interpreter: &str) -> Command {
     let mut command = Command::new("timeout");
     command.args(["--kill-after=10", TIMEOUT_S, interpreter]);
-    // Otherwise Python writes into the folder of the scripts.
+    // Otherwise Python writes into the directory of the scripts.
     command.env("PYTHONDONTWRITEBYTECODE", "1");
     command
 }

@@ -62,7 +62,7 @@ impl Group {
     }
 
     /// Waits until the Sentinels would replace the master early, and all servers know that they are watched. Requires: all
-    /// processes are Balas. The portable build has no early failover, so there this waits only for the servers.
+    /// processes are Balas. The portable build has no fast failover, so there this waits only for the servers.
     pub fn wait_for_fast_failover(&self) {
         wait_until("an early failover is possible", SOON, || {
             self.sentinels

@@ -1,4 +1,4 @@
-//! Server processes: Balas or stock Redis, each on a free port and in a temporary folder.
+//! Server processes: Balas or stock Redis, each on a free port and in a temporary directory.
 //!
 //! ```text
 //! let mut server = Server::start(Kind::Balas, &["appendonly yes"]);
@@ -91,7 +91,7 @@ impl Kind {
     }
 }
 
-/// The folder into which `tests/run` installs stock servers.
+/// The directory into which `tests/run` installs stock servers.
 pub fn peers() -> PathBuf {
     let default = || concat!(env!("CARGO_MANIFEST_DIR"), "/../target/peers").into();
     std::env::var_os("BALAS_PEERS").map_or_else(default, PathBuf::from)
@@ -113,7 +113,7 @@ fn built() -> PathBuf {
     test.ancestors().nth(2).expect("cargo's folders").join("balas")
 }
 
-/// A server process. When dropped, it is killed and its folder removed; if the test has failed, it prints the end of
+/// A server process. When dropped, it is killed and its directory removed; if the test has failed, it prints the end of
 /// the server's log.
 pub struct Server {
     pub kind: Kind,
@@ -127,7 +127,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts a server whose redis.conf has these lines, and waits until it is ready. Port and folder are added, and
+    /// Starts a server whose redis.conf has these lines, and waits until it is ready. Port and directory are added, and
     /// `save ""` unless a line sets save points.
     pub fn start(kind: Kind, directives: &[&str]) -> Server {
         Server::start_after("", kind, directives)
@@ -149,7 +149,7 @@ impl Server {
         servers
     }
 
-    /// Creates the folder and redis.conf, but does not start the process. [`Server::restart`] does.
+    /// Creates the directory and redis.conf, but does not start the process. [`Server::restart`] does.
     pub fn new(kind: Kind, directives: &[&str]) -> Server {
         // The port stays reserved until the test ends, because the server's peers may keep connecting to it.
         let port = free_port();
@@ -208,7 +208,7 @@ impl Server {
         Ok(!reply.is_error() || reply.to_string().starts_with("-NOAUTH"))
     }
 
-    /// Starts the server again in the same folder and on the same port, and waits until it is ready. A server that is
+    /// Starts the server again in the same directory and on the same port, and waits until it is ready. A server that is
     /// running is terminated first.
     pub fn restart(&mut self) {
         self.restart_with(&[]);
@@ -234,7 +234,7 @@ impl Server {
         self.process = None;
     }
 
-    /// Kills a master so that the other masters see an orderly close, as an early failover needs. The kernel resets
+    /// Kills a master so that the other masters see an orderly close, as a fast failover needs. The kernel resets
     /// connections with unread data, so they are stopped meanwhile. A replica must not be: it would not take over.
     pub fn kill_in_view_of<'s>(&mut self, masters: impl Iterator<Item = &'s Server>) {
         crate::missing::needs_linux_build("fast failover");

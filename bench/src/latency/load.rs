@@ -5,7 +5,7 @@ use hdrhistogram::Histogram;
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
 use protocol::reply::write_command;
-use protocol::{SkippedReply, ReplySkipper};
+use protocol::{ReplySkipper, SkippedReply};
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::Ipv4Addr;

@@ -14,7 +14,7 @@
 use super::node::{Node, NodeIdx};
 use super::reelection::ReelectionReason;
 use super::send::PongRecipients;
-use super::{Cx, Machine, MasterLink, DatasetOrigin, notice};
+use super::{Cx, DatasetOrigin, Machine, MasterLink, notice};
 use crate::flags::NodeFlags;
 use crate::id::Epoch;
 use crate::wire::Header;
@@ -145,7 +145,7 @@ impl Election {
 
     pub(super) fn forget_node(&mut self, idx: NodeIdx) {
         for attempt in self.attempts_mut() {
-        attempt.voters.retain(|voter| *voter != idx);
+            attempt.voters.retain(|voter| *voter != idx);
         }
     }
 
@@ -195,8 +195,11 @@ impl Machine {
             return self.log_obstacle(cx, master, FailoverBlocker::DataAge);
         }
         let timeout_ms = self.config.auth_timeout_ms();
-        let pause_ms =
-            if matches!(cause, ElectionCause::Silent | ElectionCause::Opposed(_)) { MEMBER_PAUSE_MS } else { timeout_ms };
+        let pause_ms = if matches!(cause, ElectionCause::Silent | ElectionCause::Opposed(_)) {
+            MEMBER_PAUSE_MS
+        } else {
+            timeout_ms
+        };
         if self.election.cause != Some(cause) || cx.now_ms - self.election.starts_ms > timeout_ms + pause_ms {
             self.schedule_election(cx, master, cause);
         }
@@ -319,7 +322,8 @@ impl Machine {
     /// Whether this replica's data is recent enough for a failover (`cluster-replica-validity-factor`). One node
     /// timeout is subtracted, because the failure is detected only after this time.
     fn data_is_fresh(&self, now_ms: i64, master: NodeIdx) -> bool {
-        let has_newest_remaining_data = self.replication.master_lost_data || self.has_lost_master_for_good(master);
+        let has_newest_remaining_data =
+            self.replication.master_lost_data || self.has_lost_master_for_good(master);
         if self.config.replica_validity_factor == 0 || has_newest_remaining_data {
             return true;
         }
@@ -400,8 +404,12 @@ impl Machine {
                 exchange_ms.max(at_ms + RESTART_DELAY_MS - cx.now_ms) + shards_ms + rank_delay_ms
             }
         };
-        self.election =
-            Election { cause: Some(cause), starts_ms: cx.now_ms + delay_ms, rank_delay_ms, ..Election::default() };
+        self.election = Election {
+            cause: Some(cause),
+            starts_ms: cx.now_ms + delay_ms,
+            rank_delay_ms,
+            ..Election::default()
+        };
         let rank = self.rank(master) + self.lost_ties(master);
         let offset = self.replication.repl_offset;
         notice(
@@ -416,7 +424,9 @@ impl Machine {
     fn update_rank(&mut self, cx: &mut Cx<'_>, master: NodeIdx, cause: ElectionCause) {
         let added_ms = self.rank_delay_ms(master) - self.election.rank_delay_ms;
         let has_started = !matches!(self.election.phase, Phase::Scheduled);
-        if has_started || matches!(cause, ElectionCause::Manual | ElectionCause::Silent | ElectionCause::Opposed(_)) || added_ms <= 0
+        if has_started
+            || matches!(cause, ElectionCause::Manual | ElectionCause::Silent | ElectionCause::Opposed(_))
+            || added_ms <= 0
         {
             return;
         }
@@ -500,7 +510,9 @@ impl Machine {
             "an epoch has gone back during an election"
         );
         debug_assert!(
-            election.cause.is_none_or(|cause| matches!(cause, ElectionCause::Opposed(_)) == self.me().is_master()),
+            election
+                .cause
+                .is_none_or(|cause| matches!(cause, ElectionCause::Opposed(_)) == self.me().is_master()),
             "an election has outlasted the role of its candidate"
         );
     }

@@ -125,7 +125,7 @@ impl Machine {
         }
         self.handover.asked_ms = cx.now_ms;
         for link in links {
-        self.send_short(cx, link, ShortMessage::HandOver { repl_offset });
+            self.send_short(cx, link, ShortMessage::HandOver { repl_offset });
         }
         HandoverProgress::Waiting
     }

@@ -8,7 +8,7 @@ use super::{Action, Cx, LinkId, LogLevel, Machine, log};
 use crate::flags::NodeFlags;
 use crate::id::NodeIp;
 use crate::wire::{Header, Heartbeat, MessageType};
-use protocol::link::{EndpointsDigest, CloseKind, indicates_peer_exit};
+use protocol::link::{CloseKind, EndpointsDigest, indicates_peer_exit};
 use std::collections::HashMap;
 
 /// A connection to another node.

@@ -69,7 +69,7 @@ mod vote;
 
 pub use config::Config;
 pub use error::{BumpOutcome, CommandError};
-pub use event::{Action, Cx, Event, LinkId, LogLevel, MasterLink, DatasetOrigin, ReplicationStatus};
+pub use event::{Action, Cx, DatasetOrigin, Event, LinkId, LogLevel, MasterLink, ReplicationStatus};
 pub use handover::HandoverProgress;
 pub use in_sync::{CommitRule, InSyncStatus, InSyncView};
 pub use manual::FailoverMode;
@@ -87,8 +87,8 @@ use links::Links;
 use manual::ManualFailover;
 use node::{Node, NodeIdx, NodeTable};
 use obligations::VoterObligations;
-use open_slots::PendingAnnouncements;
 use open_slots::MasterOpenSlots;
+use open_slots::PendingAnnouncements;
 use process_end::SyncEvidence;
 use slot_table::SlotTable;
 use state::ClusterState;

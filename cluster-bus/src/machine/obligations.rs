@@ -88,7 +88,11 @@ pub(crate) struct VoterObligations {
 
 impl VoterObligations {
     /// Restores the state saved in nodes.conf.
-    pub(super) fn restore(last_vote_epoch: Epoch, open: Vec<OpenVote>, pledges: Vec<VotePledge>) -> VoterObligations {
+    pub(super) fn restore(
+        last_vote_epoch: Epoch,
+        open: Vec<OpenVote>,
+        pledges: Vec<VotePledge>,
+    ) -> VoterObligations {
         VoterObligations { last_vote_epoch, open, pledges, ..VoterObligations::default() }
     }
 

@@ -60,7 +60,8 @@ impl Machine {
         if !(claims || open_slots) || last_ms.is_some_and(|ms| cx.steady_ms - ms < ANNOUNCEMENT_INTERVAL_MS) {
             return;
         }
-        self.announcements = PendingAnnouncements { claims: false, open_slots: false, last_ms: Some(cx.steady_ms) };
+        self.announcements =
+            PendingAnnouncements { claims: false, open_slots: false, last_ms: Some(cx.steady_ms) };
         if claims {
             self.broadcast_pong(cx, PongRecipients::Everybody);
         }
@@ -236,7 +237,7 @@ impl Machine {
             }
             let all = self.slots.migrating.values_mut().chain(self.slots.importing.values_mut());
             for other in all.filter(|other| **other == old) {
-            *other = new;
+                *other = new;
             }
             self.todo.save_and_update();
             self.todo.open_slots = true;

@@ -5,10 +5,10 @@ use super::in_sync::SILENCE_MS;
 use super::links::Links;
 use super::manual::ManualFailover;
 use super::node::{Node, NodeIdx, NodeTable};
-use super::obligations::{VoterObligations, OpenVote};
+use super::obligations::{OpenVote, VoterObligations};
 use super::slot_table::SlotTable;
 use super::state::ClusterState;
-use super::{Action, Config, Cx, Machine, ReplicationStatus, Stats, DeferredTasks, notice};
+use super::{Action, Config, Cx, DeferredTasks, Machine, ReplicationStatus, Stats, notice};
 use crate::flags::NodeFlags;
 use crate::id::{Epoch, NodeId, ShardId};
 use crate::nodes_conf::{NodeRecord, NodesConf};
@@ -53,7 +53,7 @@ impl Machine {
         let mut machine = Machine::assemble(cx, nodes, me, config);
         machine.current_epoch = conf.current_epoch;
         for record in &conf.nodes {
-        machine.restore_relations(cx, record);
+            machine.restore_relations(cx, record);
         }
         machine.current_epoch = machine.max_epoch();
         machine.restore_obligations(cx, conf);
@@ -150,7 +150,7 @@ impl Machine {
         if self.me().is_voter() {
             let until_ms = cx.steady_ms + self.config.promise_ms();
             for (idx, _) in self.nodes.iter() {
-            self.obligations.promise(idx, until_ms, until_ms);
+                self.obligations.promise(idx, until_ms, until_ms);
             }
         }
     }

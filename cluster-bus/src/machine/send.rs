@@ -2,7 +2,7 @@
 
 use super::election::ElectionCause;
 use super::node::{NodeIdx, SupportedExtensions};
-use super::{Action, Cx, LinkId, Machine, DatasetOrigin};
+use super::{Action, Cx, DatasetOrigin, LinkId, Machine};
 use crate::flags::NodeFlags;
 use crate::wire::{
     BalasFields, Body, Extension, Header, Heartbeat, Message, MessageFlags, MessageType, ShortMessage,
@@ -113,7 +113,7 @@ impl Machine {
         let message_type = body.message_type();
         let mut header = self.header(self.heartbeat_flags(peer), endpoints);
         if let Some(fields) = &mut header.balas {
-        fields.is_on_idle_link = is_idle;
+            fields.is_on_idle_link = is_idle;
         }
         let frame = Message { header, body }.encode_shared();
         self.post(cx, link, message_type, frame);
@@ -152,7 +152,10 @@ impl Machine {
             let me = self.me();
             let is_in_my_shard = node.is_replica()
                 && node.master.is_some_and(|master| master == self.me || me.master == Some(master));
-            if idx == self.me || node.in_handshake() || (audience == PongRecipients::MyShard && !is_in_my_shard) {
+            if idx == self.me
+                || node.in_handshake()
+                || (audience == PongRecipients::MyShard && !is_in_my_shard)
+            {
                 continue;
             }
             if let Some(link) = self.link_to(idx) {

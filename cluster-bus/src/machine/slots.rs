@@ -202,7 +202,9 @@ impl Machine {
             return false;
         }
         match self.slots.imported.get_mut(&slot) {
-            Some(ImportProtection { until_ms, reclaims_left }) if cx.now_ms < *until_ms && *reclaims_left > 0 => {
+            Some(ImportProtection { until_ms, reclaims_left })
+                if cx.now_ms < *until_ms && *reclaims_left > 0 =>
+            {
                 *reclaims_left -= 1;
                 true
             }

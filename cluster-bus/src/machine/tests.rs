@@ -254,8 +254,11 @@ fn the_offset_is_sent_only_after_all_writes_have_ended() {
     assert!(cluster.machines[3].wants_offsets());
     cluster.tick(5);
     assert!(!cluster.machines[3].is_master(), "the replica has not processed the last 500 bytes");
-    let facts =
-        ReplicationStatus { repl_offset: 500, provenance: DatasetOrigin::Copy, ..ReplicationStatus::default() };
+    let facts = ReplicationStatus {
+        repl_offset: 500,
+        provenance: DatasetOrigin::Copy,
+        ..ReplicationStatus::default()
+    };
     cluster.call(3, |m, cx| m.step(cx, Event::Replication(facts)));
     cluster.tick(5);
     assert!(cluster.machines[3].is_master() && !cluster.machines[0].is_master());

@@ -4,7 +4,7 @@ use super::commands::lossy;
 use super::node::{Node, NodeIdx};
 use super::{CommandError, Failovers, LinkId, Machine, Stats, Summary};
 use crate::flags::NodeFlags;
-use crate::for_clients::{ClientKind, ClientFacingInfo};
+use crate::for_clients::{ClientFacingInfo, ClientKind};
 use crate::id::{Address, Epoch, NodeId, ShardId};
 use crate::nodes_conf::NodeLineFormat;
 use crate::routing::{NO_OWNER, RouteNode, RoutingTable};

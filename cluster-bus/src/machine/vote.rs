@@ -2,7 +2,7 @@
 //! [obligations](super::obligations), then responds.
 
 use super::node::NodeIdx;
-use super::obligations::{VoteDecision, VoteDenial, OldMasterStatus, OpenVote, VoteRequest};
+use super::obligations::{OldMasterStatus, OpenVote, VoteDecision, VoteDenial, VoteRequest};
 use super::{Cx, LogLevel, Machine, log, notice};
 use crate::in_sync::VotePledge;
 use crate::wire::{Header, Heartbeat, Message};
@@ -26,7 +26,10 @@ impl Machine {
         let epoch = self.current_epoch;
         let decision = if header.current_epoch < epoch {
             self.obligations.drop_request(candidate);
-            VoteDecision::Deny(VoteDenial::new(format!("reqEpoch ({}) < curEpoch({epoch})", header.current_epoch)))
+            VoteDecision::Deny(VoteDenial::new(format!(
+                "reqEpoch ({}) < curEpoch({epoch})",
+                header.current_epoch
+            )))
         } else {
             let checked =
                 self.check_vote(candidate, header).map(|master| self.request(cx, candidate, master, header));

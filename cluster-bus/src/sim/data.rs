@@ -4,7 +4,7 @@ use super::net::Host;
 use super::parcels::{PARCELS, Route};
 use super::stream::Streams;
 use super::world::World;
-use crate::{MasterLink, NodeId, NodeIp, DatasetOrigin, ReplicationStatus};
+use crate::{DatasetOrigin, MasterLink, NodeId, NodeIp, ReplicationStatus};
 use protocol::lineage::{Lineage, Term};
 use std::ops::Range;
 

@@ -10,7 +10,7 @@ use super::synchronous::{self, FAULT_MAX_MS};
 use super::world::{HostState, SYNC_MS, World, WorldConfig};
 use super::writes::OperatorChanges;
 use crate::{
-    Address, CommandError, Cx, Epoch, FailoverMode, NodeLineFormat, Machine, NodeFlags, NodeId, NodeRecord,
+    Address, CommandError, Cx, Epoch, FailoverMode, Machine, NodeFlags, NodeId, NodeLineFormat, NodeRecord,
     NodesConf, ShardId, SlotSet,
 };
 use protocol::{SLOT_COUNT, Slot};

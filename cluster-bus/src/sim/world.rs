@@ -598,7 +598,10 @@ impl World {
         let proxies = [opener.host, target].into_iter().filter_map(|host| self.config.proxies[host]);
         let seen = EndpointsDigest::new(proxies.fold(from, |source, proxy| proxy.translate(source)), to);
         self.step(target, Event::IncomingOpened { link, peer_ip, local_ip, endpoints: seen });
-        self.step(opener.host, Event::LinkUp { link: opener.link, endpoints: EndpointsDigest::new(from, to) });
+        self.step(
+            opener.host,
+            Event::LinkUp { link: opener.link, endpoints: EndpointsDigest::new(from, to) },
+        );
     }
 
     fn connect_failed(&mut self, id: u64) {

@@ -7,7 +7,7 @@
 use super::header::id_at;
 use super::{Header, WireError, u16_at, u32_at, u64_at};
 use crate::id::{Epoch, ID_LEN, MigrationId, NodeId, ShardId};
-use crate::in_sync::{InSyncSet, VotePledge, SetStamp};
+use crate::in_sync::{InSyncSet, SetStamp, VotePledge};
 use crate::transfer::{Stage, Transfer};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
@@ -233,7 +233,11 @@ fn pledge_at(bytes: &[u8], at: usize) -> Result<VotePledge, WireError> {
     })
 }
 
-fn encode_pledge(extension_type: u16, VotePledge { shard, candidate, epoch }: &VotePledge, out: &mut Vec<u8>) {
+fn encode_pledge(
+    extension_type: u16,
+    VotePledge { shard, candidate, epoch }: &VotePledge,
+    out: &mut Vec<u8>,
+) {
     encode_one(extension_type, &[shard.as_bytes(), candidate.as_bytes(), &epoch.0.to_be_bytes()], out);
 }
 

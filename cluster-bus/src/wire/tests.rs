@@ -1,7 +1,7 @@
 use super::*;
 use crate::flags::NodeFlags;
 use crate::id::{Epoch, NodeId, NodeIp, ShardId};
-use crate::in_sync::{InSyncSet, VotePledge, SetStamp};
+use crate::in_sync::{InSyncSet, SetStamp, VotePledge};
 use proptest::prelude::*;
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
@@ -109,8 +109,9 @@ fn extension() -> impl Strategy<Value = Extension<'static>> {
         shard_id().prop_map(Extension::ShardId),
         in_sync_set().prop_map(Extension::Proposal),
         in_sync_set().prop_map(Extension::KnownSet),
-        (shard_id(), node_id(), any::<u64>().prop_map(Epoch))
-            .prop_map(|(shard, candidate, epoch)| Extension::VotePledge(VotePledge { shard, candidate, epoch })),
+        (shard_id(), node_id(), any::<u64>().prop_map(Epoch)).prop_map(|(shard, candidate, epoch)| {
+            Extension::VotePledge(VotePledge { shard, candidate, epoch })
+        }),
         (
             proptest::option::of(stamp()),
             proptest::collection::vec((node_id(), any::<u64>().prop_map(Epoch)), 0..5)

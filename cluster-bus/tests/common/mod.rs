@@ -3,7 +3,7 @@
 
 use balas_cluster_bus::wire::Deframer;
 use balas_cluster_bus::{
-    Action, Config, Cx, Event, LinkId, Machine, MasterLink, NodeIp, DatasetOrigin, ReplicationStatus,
+    Action, Config, Cx, DatasetOrigin, Event, LinkId, Machine, MasterLink, NodeIp, ReplicationStatus,
 };
 use balas_tests::server::{Kind, Server, free_port};
 use protocol::link::EndpointsDigest;

@@ -77,9 +77,10 @@ fn compile(pattern: &str, steps: &mut BudgetCounter) -> Result<Option<CompiledPa
         .build_from_hir(&parsed);
     let bytes = built.as_ref().map_or_else(|error| error.size_limit().unwrap_or(0), NFA::memory_usage);
     steps.spend(bytes / COMPILED_BYTES_PER_STEP)?;
-    Ok(built
-        .ok()
-        .map(|automaton| CompiledPattern { automaton, min_bytes: parsed.properties().minimum_len().unwrap_or(0) }))
+    Ok(built.ok().map(|automaton| CompiledPattern {
+        automaton,
+        min_bytes: parsed.properties().minimum_len().unwrap_or(0),
+    }))
 }
 
 /// Strips an optional prefix such as `.{0,200}`. A match can begin anywhere, so the prefix would only keep more states

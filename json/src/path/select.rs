@@ -1,6 +1,6 @@
 //! Finds the matches of a path, depth first.
 
-use super::budget::{BudgetCounter, Budget, TooComplex};
+use super::budget::{Budget, BudgetCounter, TooComplex};
 use super::patterns::PatternCache;
 use super::syntax::{Comparison, Filter, Step, Term};
 use super::{Edge, Location, Path};
@@ -91,7 +91,12 @@ struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    fn follow(&mut self, steps: &[Step], value: View<'a>, found: MatchCallback<'_, 'a>) -> Result<(), TooComplex> {
+    fn follow(
+        &mut self,
+        steps: &[Step],
+        value: View<'a>,
+        found: MatchCallback<'_, 'a>,
+    ) -> Result<(), TooComplex> {
         self.work.spend(1)?;
         let Some((step, rest)) = steps.split_first() else { return found(value, &self.trail) };
         match (step, value) {

@@ -2,7 +2,7 @@
 
 use super::edit::Edit;
 use super::syntax::{self, Step};
-use super::write::{self, Operation, WritePlan, Write};
+use super::write::{self, Operation, Write, WritePlan};
 use crate::path::{Budget, Location, Path, Target};
 use crate::value::{Operator, Value, View};
 

@@ -148,7 +148,12 @@ impl Edit {
 }
 
 /// Returns the commands for an edit that has been applied.
-fn effects(root: &Value, location: &Location, edit: &Edit, keeps_order: bool) -> Option<Vec<ReplicatedCommand>> {
+fn effects(
+    root: &Value,
+    location: &Location,
+    edit: &Edit,
+    keeps_order: bool,
+) -> Option<Vec<ReplicatedCommand>> {
     let path = portable_path(&location.0)?;
     let command = |name, rest: Vec<Vec<u8>>| {
         Some(vec![ReplicatedCommand { name, arguments: std::iter::once(path.clone()).chain(rest).collect() }])

@@ -14,7 +14,7 @@ mod write;
 pub use agreement::RedisCompatibility;
 pub use edit::{Edit, Edits, ReplicatedCommand};
 pub use syntax::Path;
-pub use write::{Limits, Operation, WritePlan, Write};
+pub use write::{Limits, Operation, Write, WritePlan};
 
 use crate::path::TooComplex;
 

@@ -49,7 +49,12 @@ impl Path {
         }
     }
 
-    pub(super) fn search<'a>(&self, root: View<'a>, purpose: SearchMode, budget: &mut Budget) -> SearchMatches<'a> {
+    pub(super) fn search<'a>(
+        &self,
+        root: View<'a>,
+        purpose: SearchMode,
+        budget: &mut Budget,
+    ) -> SearchMatches<'a> {
         let mut search = Search {
             root,
             purpose,

@@ -318,8 +318,9 @@ pub(super) fn branch_bytes(parts: &[BranchChild]) -> usize {
 
 fn branches(mut nodes: Vec<Value>) -> Vec<Value> {
     let len = piece_len(nodes.len(), MAX_PARTS);
-    let parts =
-        |piece: &mut [Value]| piece.iter_mut().map(|node| BranchChild { end: 0, array: mem::take(node) }).collect();
+    let parts = |piece: &mut [Value]| {
+        piece.iter_mut().map(|node| BranchChild { end: 0, array: mem::take(node) }).collect()
+    };
     nodes.chunks_mut(len).map(|piece| branch(parts(piece))).collect()
 }
 

@@ -108,7 +108,7 @@ impl Value {
                 move_block(block, mover);
                 block.with_arc_mut(|arc| {
                     if let Some(record) = Arc::get_mut(arc) {
-                    move_block(record.header_mut(), mover);
+                        move_block(record.header_mut(), mover);
                     }
                 });
             }

@@ -201,7 +201,9 @@ impl Value {
         let Some(position) = Object(self).position(name) else { return false };
         let last = Object(self).len() - 1;
         match &mut self.0 {
-            Node::WideObject(size, wide) if last > 0 => change_wide(size, wide, |wide| wide.swap_remove(position)),
+            Node::WideObject(size, wide) if last > 0 => {
+                change_wide(size, wide, |wide| wide.swap_remove(position))
+            }
             Node::Record(len, size, record) if last > 0 => {
                 let before = own_bytes(record) + record.slice[position].memory_bytes();
                 block::modify(record, |values| values.swap(position, last));
@@ -235,7 +237,11 @@ fn own_bytes(record: &Block<Shape, Value>) -> usize {
     block::bytes(record) + block::bytes(&record.header.header)
 }
 
-fn change_wide<R>(size: &mut Size, wide: &mut Arc<WideObject>, change: impl FnOnce(&mut WideObject) -> R) -> R {
+fn change_wide<R>(
+    size: &mut Size,
+    wide: &mut Arc<WideObject>,
+    change: impl FnOnce(&mut WideObject) -> R,
+) -> R {
     let result = change(Arc::make_mut(wide));
     *size = Size::new(wide.memory_bytes());
     result

@@ -59,10 +59,19 @@ impl PackedType {
             (min, max) = (value.min(min), value.max(max));
         }
         let fits = |kind: &PackedType| match 8 * kind.width() {
-            bits if matches!(kind, PackedType::U8 | PackedType::U16 | PackedType::U32) => min == 0 && max < 1 << bits,
+            bits if matches!(kind, PackedType::U8 | PackedType::U16 | PackedType::U32) => {
+                min == 0 && max < 1 << bits
+            }
             bits => min >= -1 << (bits - 1) && max < 1 << (bits - 1),
         };
-        let narrow = [PackedType::I8, PackedType::U8, PackedType::I16, PackedType::U16, PackedType::I32, PackedType::U32];
+        let narrow = [
+            PackedType::I8,
+            PackedType::U8,
+            PackedType::I16,
+            PackedType::U16,
+            PackedType::I32,
+            PackedType::U32,
+        ];
         Some(narrow.into_iter().find(fits).unwrap_or(PackedType::I64))
     }
 

@@ -10,11 +10,11 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 const MEASURED_BYTES: usize = 48 << 20;
 
 /// Measures strings exactly as a server with this dictionary would store them.
-pub struct Meter(Codec);
+pub struct SizeMeter(Codec);
 
-impl Meter {
-    pub fn new(dictionary: DictionaryContent) -> Meter {
-        Meter(Codec::new(Dictionary::for_measuring(dictionary)))
+impl SizeMeter {
+    pub fn new(dictionary: DictionaryContent) -> SizeMeter {
+        SizeMeter(Codec::new(Dictionary::for_measuring(dictionary)))
     }
 
     /// Returns the memory of a key and its string, including allocator rounding.
@@ -121,7 +121,7 @@ impl<T> Estimator<T> {
         read(&Vec::from_iter(self.training.items()), &mut |index, text| {
             texts.extend(LENGTHS.contains(&text.len()).then(|| (index, text.to_vec())));
         })?;
-        let (meter, mut saved_bytes) = (Meter::new(train(texts.into_values())), 0.0);
+        let (meter, mut saved_bytes) = (SizeMeter::new(train(texts.into_values())), 0.0);
         let (strings, items): (Vec<_>, Vec<_>) =
             self.measured.items().map(|(string, item)| (*string, item)).unzip();
         let keys_like =

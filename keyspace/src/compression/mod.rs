@@ -17,8 +17,8 @@ mod sample;
 mod train;
 
 pub use crate::compressor::{Compression, for_each_block};
-pub use crate::dictionary::{Compressed, CompressedString, DictionaryContent, LENGTHS, CompressionTotals};
-pub use estimate::{Estimator, Meter, Reservoir, SampledString};
+pub use crate::dictionary::{Compressed, CompressedString, CompressionTotals, DictionaryContent, LENGTHS};
+pub use estimate::{Estimator, Reservoir, SampledString, SizeMeter};
 pub use pass::{RecompressionPass, convert_key};
 pub use train::{TRAINING_BYTES, train};
 

@@ -81,7 +81,8 @@ impl RecompressionPass {
                 {
                     // The string was written during the trial.
                     bytes += string.len();
-                    let previous_bytes = trial.previous.memory_bytes(KeyLayout::of(entry), &string.to_bytes());
+                    let previous_bytes =
+                        trial.previous.memory_bytes(KeyLayout::of(entry), &string.to_bytes());
                     trial.gain_bytes += previous_bytes as i64 - memory_bytes(entry);
                 }
             });

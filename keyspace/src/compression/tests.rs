@@ -193,8 +193,12 @@ fn a_dictionary_of_flushed_keys_is_not_taken() {
             keyspace.forget_dictionary_if_empty();
         }
     };
-    let verdict =
-        keyspace.compression().review(&keyspace, DictionaryPreference::New, &mut Rng::with_seed(1), &mut flush);
+    let verdict = keyspace.compression().review(
+        &keyspace,
+        DictionaryPreference::New,
+        &mut Rng::with_seed(1),
+        &mut flush,
+    );
     assert!(keyspace.is_empty() && matches!(verdict, ReviewOutcome::Unchanged));
     assert!(keyspace.compression().codec.load().dictionary.content().is_empty());
 }
@@ -237,7 +241,7 @@ fn a_dictionary_covers_a_rare_layout_and_the_end_of_a_long_one() {
         39 => [noise(8000, 1), noise(50, number + 2)].concat(),
         _ => [noise(36_000, 0), noise(50, number + 2)].concat(),
     };
-    let meter = Meter::new(train((0..400).map(page)));
+    let meter = SizeMeter::new(train((0..400).map(page)));
     for text in [page(438), page(439)] {
         let bytes = meter.memory_bytes(10, false, &text);
         assert!(bytes < text.len() / 10, "{bytes} for {}", text.len());

@@ -108,7 +108,8 @@ impl Trainer {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        let is_full = |counts: &GramCounts| counts.is_full() || usize::from(counts.strings) >= TRAINING_STRINGS;
+        let is_full =
+            |counts: &GramCounts| counts.is_full() || usize::from(counts.strings) >= TRAINING_STRINGS;
         self.added_bytes >= TRAINING_BYTES || self.counts.as_ref().is_some_and(is_full)
     }
 

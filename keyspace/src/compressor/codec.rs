@@ -106,7 +106,7 @@ pub fn for_each_block(dictionary: &[u8], texts: &[&[u8]], mut check: impl FnMut(
     for text in texts {
         codec.compress(KeyLayout { key_len: 0, expires: false }, text, |stored| {
             if let Some(stored) = stored {
-            check(text, &stored.0[HEADER_BYTES..], &stored.to_vec());
+                check(text, &stored.0[HEADER_BYTES..], &stored.to_vec());
             }
         });
     }

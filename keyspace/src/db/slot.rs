@@ -22,10 +22,10 @@ use std::ops::{Bound, Range};
 use protocol::{Module, Modules};
 
 use crate::compressor::Compression;
-use crate::db::snapshot::{Change, EVERYTHING, StepLimit, IncrementalSave};
+use crate::db::snapshot::{Change, EVERYTHING, IncrementalSave, StepLimit};
+use crate::defragmenter::{Defragmenter, ResumePoint, is_name_sparse};
 use crate::entry::{Entry, NewValue, RefMut};
 use crate::hash::hash;
-use crate::defragmenter::{ResumePoint, Defragmenter, is_name_sparse};
 use crate::object::{Object, SharedObject, TypedValue};
 use crate::prefetch::Address;
 use crate::side::SideTables;
@@ -363,7 +363,7 @@ impl SlotData {
         self.swap_entries(other);
         for (data, save) in [(self, other_save), (other, single_slot_save)] {
             if let Some(save) = save {
-            data.start_incremental_save(save);
+                data.start_incremental_save(save);
             }
         }
     }
@@ -492,8 +492,8 @@ fn note_module(extras: &mut Option<Box<SlotExtras>>, module: Option<Module>) {
 /// Snapshots of slots that are saved in several steps ([`IncrementalSave`]).
 impl SlotData {
     /// The memory that a slot needs for a [`IncrementalSave`].
-    pub(crate) const INCREMENTAL_SAVE_BYTES: usize =
-        crate::types::allocated(size_of::<SlotExtras>()) + crate::types::allocated(size_of::<IncrementalSave>());
+    pub(crate) const INCREMENTAL_SAVE_BYTES: usize = crate::types::allocated(size_of::<SlotExtras>())
+        + crate::types::allocated(size_of::<IncrementalSave>());
 
     pub(crate) fn start_incremental_save(&mut self, save: IncrementalSave) {
         self.extras.get_or_insert_default().incremental_save = Some(Box::new(save));
@@ -541,7 +541,10 @@ impl SlotData {
     /// Must be called before each change, insertion or deletion of a key.
     #[inline]
     fn before_change(&mut self, hash: u64, key: &[u8], change: Change) {
-        if self.extras.as_ref().is_some_and(|extras| extras.incremental_save.is_some() || extras.single_slot_save.is_some())
+        if self
+            .extras
+            .as_ref()
+            .is_some_and(|extras| extras.incremental_save.is_some() || extras.single_slot_save.is_some())
         {
             self.save_before_change(hash, key, change);
         }
@@ -574,7 +577,11 @@ impl SlotData {
     }
 
     /// Defragments the slot's auxiliary indexes. Returns where to resume if the budget ran out.
-    pub(crate) fn defragment_extras(&mut self, from: ResumePoint, defragmenter: &mut Defragmenter) -> Option<ResumePoint> {
+    pub(crate) fn defragment_extras(
+        &mut self,
+        from: ResumePoint,
+        defragmenter: &mut Defragmenter,
+    ) -> Option<ResumePoint> {
         let SlotExtras { side, timed, streams, .. } = defragmenter.boxed(self.extras.as_mut()?);
         if let Some(side) = side {
             defragmenter.boxed(side);
@@ -582,7 +589,8 @@ impl SlotData {
         let stopped_at = defragmenter.value(from, |defragmenter| timed.defragment(defragmenter));
         if stopped_at.is_none() {
             let len = streams.len();
-            defragmenter.tree(streams, len, |keys, is_sparse| keys.iter().any(|key| is_name_sparse(key, is_sparse)));
+            defragmenter
+                .tree(streams, len, |keys, is_sparse| keys.iter().any(|key| is_name_sparse(key, is_sparse)));
         }
         stopped_at
     }

@@ -38,7 +38,8 @@ pub(crate) struct StepLimit {
 }
 
 /// A slot is saved in one step if a copy of its keys needs no more memory than a [`IncrementalSave`].
-const SMALL_SLOT: StepLimit = StepLimit { keys: 16, bytes: SlotData::INCREMENTAL_SAVE_BYTES + ChangeMarks::BUCKET_BYTES };
+const SMALL_SLOT: StepLimit =
+    StepLimit { keys: 16, bytes: SlotData::INCREMENTAL_SAVE_BYTES + ChangeMarks::BUCKET_BYTES };
 /// What the walk saves per step.
 const WALK_STEP: StepLimit = StepLimit { keys: 64, bytes: 32 * 1024 };
 pub(crate) const EVERYTHING: StepLimit = StepLimit { keys: usize::MAX, bytes: usize::MAX };
@@ -336,7 +337,13 @@ impl IncrementalSave {
     }
 
     /// Saves a key as it was when the snapshot began, unless it is saved or new.
-    fn save_key(&self, saver: &dyn SlotSaver, entry: &Entry, mark: Option<ChangeMark>, change: Option<Change>) {
+    fn save_key(
+        &self,
+        saver: &dyn SlotSaver,
+        entry: &Entry,
+        mark: Option<ChangeMark>,
+        change: Option<Change>,
+    ) {
         let old = match mark {
             None => entry,
             Some(ChangeMark::OldExpiry(at_ms)) => &entry.with(entry.key(), at_ms.map(i64::from_ne_bytes)),
@@ -393,7 +400,8 @@ impl IncrementalSave {
 impl Drop for IncrementalSave {
     fn drop(&mut self) {
         if let Some(saver) = self.saver.upgrade() {
-            saver.note_bookkeeping(-((SlotData::INCREMENTAL_SAVE_BYTES + self.marks.memory_bytes()) as isize));
+            saver
+                .note_bookkeeping(-((SlotData::INCREMENTAL_SAVE_BYTES + self.marks.memory_bytes()) as isize));
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use protocol::Slot;
 
-use super::{Evictor, EvictionConfig, Policy};
+use super::{EvictionConfig, Evictor, Policy};
 use crate::access::{LfuConfig, lfu_with, lru};
 use crate::{Keyspace, NewValue, Partitions};
 

@@ -16,9 +16,9 @@ use std::ops::Range;
 use protocol::Slot;
 
 use super::NoVictim;
-use crate::key_counts::VisibleKeyCounts;
 use crate::db::Db;
 use crate::entry::Entry;
+use crate::key_counts::VisibleKeyCounts;
 
 /// The cursor reads this many keys between two jumps, which is about one bucket.
 pub(super) const STEP_KEYS: usize = 4;
@@ -54,7 +54,8 @@ impl Population<'_> {
             let len = self.key_counts.count(slot).saturating_sub(first).clamp(1, count);
             count -= len;
             if count > 0 {
-                next = self.key_counts.next(slot.index() + 1).or_else(|| self.key_counts.next(0)).zip(Some(0));
+                next =
+                    self.key_counts.next(slot.index() + 1).or_else(|| self.key_counts.next(0)).zip(Some(0));
             }
             Some((slot, first..first + len))
         })

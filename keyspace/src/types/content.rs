@@ -3,7 +3,7 @@
 //! They need different hash functions: DEBUG DIGEST must match Redis, while `balas diff` adds up a value that arrives in
 //! parts, and subtracts fields that have expired.
 
-use super::Timed;
+use super::ExpiringFields;
 use super::hash::Field;
 use super::json::JsonValue;
 use super::list::End;

@@ -4,8 +4,8 @@
 //! bits of the name's hash, which identify the bucket that contains the item.
 
 use super::ordered::OrderedMap;
-use crate::hash::hash;
 use crate::defragmenter::Defragmenter;
+use crate::hash::hash;
 
 /// When an item expires, and where it is. Several items can have the same deadline, though this is rare.
 ///

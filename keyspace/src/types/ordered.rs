@@ -426,7 +426,9 @@ fn append_exactly<T>(node: &mut Vec<T>, more: Vec<T>) {
 impl<K: Ord + Copy, V: Copy> OrderedMap<K, V> {
     /// Moves the nodes, as one [part](Defragmenter::part) of a value.
     pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
-        defragmenter.part(|defragmenter, at| self.defragment_leaf(defragmenter, at as usize).map(|next| next as u128));
+        defragmenter.part(|defragmenter, at| {
+            self.defragment_leaf(defragmenter, at as usize).map(|next| next as u128)
+        });
     }
 
     /// Moves the leaf that contains a rank, and the branches that begin with this leaf. Returns the rank to continue with.

@@ -66,7 +66,8 @@ fn defragmentation_moves_in_steps_what_no_clone_shares() {
     let pass = |map: &mut OrderedMap<u32, u32>| {
         let (before, mut from, mut steps) = (addresses(map), Some(ResumePoint::default()), 0);
         while let Some(bookmark) = from {
-            from = Defragmenter::new(|_| true, 20).value(bookmark, |defragmenter| map.defragment(defragmenter));
+            from =
+                Defragmenter::new(|_| true, 20).value(bookmark, |defragmenter| map.defragment(defragmenter));
             steps += 1;
         }
         (moved(&before, map), steps > 10)

@@ -20,9 +20,9 @@ mod builder;
 
 pub(super) use builder::Builder;
 
+use crate::defragmenter::Defragmenter;
 use crate::hash::hash;
 use crate::linear::{bucket_of, depth_of, reversed};
-use crate::defragmenter::Defragmenter;
 use crate::prefetch::{CACHE_LINE, prefetch};
 use crate::thin::{SharedBytes, ThinBytes};
 use crate::types::segments::Segments;

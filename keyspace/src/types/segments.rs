@@ -144,7 +144,11 @@ impl<T, const SIZE: usize> Default for Segment<T, SIZE> {
 
 impl<T, const SIZE: usize> Segments<T, SIZE> {
     /// Moves the array, as one [part](Defragmenter::part) of a value, and calls `visit` for the items that no clone shares.
-    pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter, mut visit: impl FnMut(&mut T, &mut Defragmenter)) {
+    pub(crate) fn defragment(
+        &mut self,
+        defragmenter: &mut Defragmenter,
+        mut visit: impl FnMut(&mut T, &mut Defragmenter),
+    ) {
         defragmenter.indices(self.len, |defragmenter, index| {
             let is_first_item = index.is_multiple_of(SIZE);
             let items = match (index / SIZE).checked_sub(1) {

@@ -181,7 +181,13 @@ impl Check<'_> {
         }
     }
 
-    fn file(&mut self, name: &str, path: &Path, is_last: bool, preamble: bool) -> Result<Outcome, CheckError> {
+    fn file(
+        &mut self,
+        name: &str,
+        path: &Path,
+        is_last: bool,
+        preamble: bool,
+    ) -> Result<Outcome, CheckError> {
         let mut file = match OpenOptions::new().read(true).write(self.mode != AofMode::Check).open(path) {
             Ok(file) => file,
             Err(error) => {

@@ -10,7 +10,7 @@ use crate::crc64::crc64;
 use crate::gzip;
 use crate::index_catalog;
 use crate::rdb::format::kind;
-use crate::rdb::{Checksum, ReadPhase, Event, RdbError, ReadOptions, Reader};
+use crate::rdb::{Checksum, Event, RdbError, ReadOptions, ReadPhase, Reader};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RdbMode {

@@ -32,7 +32,12 @@ pub(super) struct ModuleWriter<'w, 'b, 't> {
 
 impl<'w, 'b, 't> ModuleWriter<'w, 'b, 't> {
     /// Starts a value by writing the ID for the nine-character type `name` and `version`.
-    pub(super) fn begin(encoder: &'w Encoder, out: &'w mut StreamingBuffer<'b, 't>, name: &str, version: u64) -> Self {
+    pub(super) fn begin(
+        encoder: &'w Encoder,
+        out: &'w mut StreamingBuffer<'b, 't>,
+        name: &str,
+        version: u64,
+    ) -> Self {
         put_len(out, module::id(name, version));
         ModuleWriter { encoder, out }
     }

@@ -167,7 +167,7 @@ impl RawEncoding {
         if kind == kind::STREAM_LISTPACKS || Layout::of(kind, self.dialect).and_then(Layout::items).is_none()
         {
             if let Some(value) = self.decode_from(&mut input)? {
-            take(Part::Whole(value));
+                take(Part::Whole(value));
             }
             return Ok(());
         }
@@ -183,7 +183,7 @@ impl RawEncoding {
             value.read_to_end(&mut rest).map_err(|source| RdbError::Io { offset, source })?;
             let (_, state) = self.decode_tail(&tail, rest.strip_prefix(SUPPLEMENT).unwrap_or(supplement))?;
             if let Some(state) = state {
-            take(Part::StreamState(state));
+                take(Part::StreamState(state));
             }
         }
         Ok(())

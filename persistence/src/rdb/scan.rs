@@ -12,7 +12,7 @@ use super::error::RdbError;
 use super::format::kind;
 use super::input::Input;
 use super::raw::{Footprint, PART_BYTES, RawEncoding};
-use super::reader::{Attributes, Event, RecordStart, ReadOptions, Reader, AccessInfo};
+use super::reader::{AccessInfo, Attributes, Event, ReadOptions, Reader, RecordStart};
 use super::types::hash::TEMPLATE_KINDS;
 use super::walk::{Field, Layout, ValueWalker};
 
@@ -164,7 +164,17 @@ impl<'r> Scanner<'r> {
         };
         let (body, checked) = (large.unwrap_or(ValueBody::Small(&self.value)), self.checked.as_ref());
         let range = start..self.reader.input.offset();
-        Ok(ScannedRecord::Key(RawKey { key, expire_at_ms, usage, form, body, range, bytes, supplement, checked }))
+        Ok(ScannedRecord::Key(RawKey {
+            key,
+            expire_at_ms,
+            usage,
+            form,
+            body,
+            range,
+            bytes,
+            supplement,
+            checked,
+        }))
     }
 
     /// Reads a value that cannot be split. Returns its body (`None` for a small value) and its size.

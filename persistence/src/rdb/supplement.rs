@@ -30,7 +30,12 @@ impl Encoder {
 
     /// Appends the AUX field with the supplement, if the value needs one.
     #[inline]
-    pub(super) fn supplement_field(&self, out: &mut StreamingBuffer<'_, '_>, key: &[u8], value: &ValueRef<'_>) {
+    pub(super) fn supplement_field(
+        &self,
+        out: &mut StreamingBuffer<'_, '_>,
+        key: &[u8],
+        value: &ValueRef<'_>,
+    ) {
         let Some(supplement) = self.supplement(value) else { return };
         let mut name = Vec::new();
         self.string(&mut name, key);

@@ -13,7 +13,7 @@ mod view;
 pub use disk::{Disk, finished_syncs, parent_dir, sync_dir};
 pub use replace::{TemporaryFile, write_atomically};
 pub(crate) use view::grows_beyond;
-pub use view::{OverlayStorage, OverlayFile};
+pub use view::{OverlayFile, OverlayStorage};
 
 use std::io::{self, Read, Write};
 

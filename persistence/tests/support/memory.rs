@@ -60,9 +60,7 @@ enum NameChange {
 impl NameChange {
     fn dir(&self) -> &str {
         match self {
-            NameChange::Set(name, _) | NameChange::Rename(_, name) | NameChange::Remove(name) => {
-                dir_of(name)
-            }
+            NameChange::Set(name, _) | NameChange::Rename(_, name) | NameChange::Remove(name) => dir_of(name),
         }
     }
 
@@ -231,12 +229,12 @@ impl Storage for Memory {
         Ok(in_dir.map(|name| name.rsplit('/').next().unwrap_or_default().to_owned()).collect())
     }
 
-    /// Does nothing, because a folder is only a part of the names of its files.
+    /// Does nothing, because a directory is only a part of the names of its files.
     fn create_dir(&self, _dir: &str) -> io::Result<()> {
         self.begin_operation().map(drop)
     }
 
-    /// Makes all changes up to the last one in this folder durable, also those in other folders. The journal of a file
+    /// Makes all changes up to the last one in this directory durable, also those in other directories. The journal of a file
     /// system has this effect, too.
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
         let mut state = self.begin_operation()?;

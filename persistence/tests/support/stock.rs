@@ -4,7 +4,7 @@ use balas_tests::resp::Client;
 use balas_tests::server::{Kind, Server};
 use std::path::Path;
 
-/// Starts a Redis server after `prepare` has written files to its folder. Returns `None` if Redis is not installed.
+/// Starts a Redis server after `prepare` has written files to its directory. Returns `None` if Redis is not installed.
 pub(crate) fn start_stock(directives: &[&str], prepare: impl FnOnce(&Path)) -> Option<(Server, Client)> {
     if !Kind::Stock.is_installed() {
         return None;

@@ -2,7 +2,7 @@
 
 use super::Aggregation;
 use super::rows::Rows;
-use super::syntax::{CursorOptions, AggregateArgs, bare};
+use super::syntax::{AggregateArgs, CursorOptions, bare};
 use super::table::{Column, Table};
 use crate::arguments::{Args, Cursor, keyword, unsupported};
 use crate::deadline::Deadline;
@@ -121,7 +121,8 @@ impl HybridSearch {
         expect(cursor, "VSIM")?;
         let name = bare(cursor.value("VSIM")?);
         let vector = cursor.value("VSIM")?;
-        let Some(FieldKind::Vector { space, .. }) = definition.field(name).map(|(_, field)| field.kind) else {
+        let Some(FieldKind::Vector { space, .. }) = definition.field(name).map(|(_, field)| field.kind)
+        else {
             return Err(Error::ExpectedField("VECTOR", 0, name.into()));
         };
         self.metric = space.metric;

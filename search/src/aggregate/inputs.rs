@@ -128,7 +128,12 @@ impl RowLoader<'_> {
     ///
     /// Returns false if a FILTER drops the row, or if the key is gone or does not match any more.
     #[inline]
-    pub(super) fn fill(&self, row: &mut [Value], found: &MatchedDoc, wanted: &[KeyInput]) -> Result<bool, Error> {
+    pub(super) fn fill(
+        &self,
+        row: &mut [Value],
+        found: &MatchedDoc,
+        wanted: &[KeyInput],
+    ) -> Result<bool, Error> {
         if found.is_outdated {
             return Ok(self.fill_from_key(row, found, wanted, wanted)? == ControlFlow::Break(true));
         }
@@ -205,7 +210,8 @@ impl RowLoader<'_> {
             if let SortValue::Text(text) = value {
                 self.deadline.spend(text.len() / BYTES_PER_WORK)?;
             }
-            let rest = if let IndexSource::Field(place) = input { index.rest(found.doc, place) } else { None };
+            let rest =
+                if let IndexSource::Field(place) = input { index.rest(found.doc, place) } else { None };
             match (value, &mut row[column]) {
                 // Reuse the previous row's allocation.
                 (SortValue::Text(text), Value::Text(old)) => text.clone_into(old),

@@ -36,7 +36,7 @@ use crate::request::Request;
 use inputs::Inputs;
 use protocol::ArgVec;
 use stage::{RunningStage, Stage};
-use syntax::{Round, AggregateArgs};
+use syntax::{AggregateArgs, Round};
 use table::Column;
 
 /// A planned FT.AGGREGATE command.

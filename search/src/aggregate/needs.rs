@@ -1,6 +1,6 @@
 //! Finds the first step that needs each column of a document.
 
-use super::stage::{StageEnd, Stage, Step};
+use super::stage::{Stage, StageEnd, Step};
 use std::collections::BTreeSet;
 
 /// The point in the pipeline at which a column is first needed. The reply counts as an extra, final stage.

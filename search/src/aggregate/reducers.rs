@@ -79,8 +79,13 @@ impl Reducer {
 
     pub(super) fn start(&self) -> ReducerState {
         match self {
-            Reducer::Min(_) => ReducerState::RunningStats(RunningStats { value: f64::INFINITY, ..RunningStats::default() }),
-            Reducer::Max(_) => ReducerState::RunningStats(RunningStats { value: f64::NEG_INFINITY, ..RunningStats::default() }),
+            Reducer::Min(_) => {
+                ReducerState::RunningStats(RunningStats { value: f64::INFINITY, ..RunningStats::default() })
+            }
+            Reducer::Max(_) => ReducerState::RunningStats(RunningStats {
+                value: f64::NEG_INFINITY,
+                ..RunningStats::default()
+            }),
             Reducer::Count | Reducer::Sum(_) | Reducer::Mean(_) | Reducer::Deviation(_) => {
                 ReducerState::RunningStats(RunningStats::default())
             }
@@ -168,14 +173,18 @@ impl Reducer {
         let packed =
             |numbers: &[f64]| Value::Text(numbers.iter().flat_map(|number| number.to_le_bytes()).collect());
         match state {
-            ReducerState::RunningStats(RunningStats { count, value, squares, rest: None }) => packed(&[count, value, squares]),
+            ReducerState::RunningStats(RunningStats { count, value, squares, rest: None }) => {
+                packed(&[count, value, squares])
+            }
             ReducerState::RunningStats(RunningStats { count, value, squares, rest: Some(rest) }) => {
                 packed(&[count, value, squares, rest.into()])
             }
             ReducerState::Numbers(numbers) => packed(&numbers),
             ReducerState::Set(set) => Value::List(set.into_iter().collect()),
             ReducerState::HyperLogLog(counter) => Value::Text(counter),
-            ReducerState::TopRows(top) => Value::List(top.into_sorted(self.picks().0).map(Value::List).collect()),
+            ReducerState::TopRows(top) => {
+                Value::List(top.into_sorted(self.picks().0).map(Value::List).collect())
+            }
         }
     }
 
@@ -219,7 +228,9 @@ impl Reducer {
             (Reducer::Deviation(_), ReducerState::RunningStats(summary)) => {
                 (summary.squares / (summary.count - 1.0).max(1.0)).sqrt()
             }
-            (_, ReducerState::RunningStats(summary)) => return Value::from_parts(summary.value, summary.rest),
+            (_, ReducerState::RunningStats(summary)) => {
+                return Value::from_parts(summary.value, summary.rest);
+            }
             (Reducer::Quantile(_, share), ReducerState::Numbers(mut numbers)) if !numbers.is_empty() => {
                 let rank = ((share * numbers.len() as f64).ceil() as usize).max(1);
                 *numbers.select_nth_unstable_by(rank - 1, f64::total_cmp).1

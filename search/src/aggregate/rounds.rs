@@ -10,7 +10,7 @@
 
 use super::inputs::MatchedDoc;
 use super::rows::Rows;
-use super::stage::{StageEnd, Stage};
+use super::stage::{Stage, StageEnd};
 use super::syntax::Round;
 use super::table::{Column, Table};
 use super::top::{Selection, SortKey};

@@ -1,7 +1,7 @@
 //! Runs the first stage on the documents of one shard. It loads the columns of later stages only for the rows that it keeps.
 
 use super::Aggregation;
-use super::inputs::{MatchedDoc, KeyReader, RowLoader};
+use super::inputs::{KeyReader, MatchedDoc, RowLoader};
 use super::rows::{Rows, work};
 use super::stage::RunningStage;
 use super::syntax::Round;
@@ -47,8 +47,16 @@ impl Aggregation {
         let stage = &self.stages[0];
         let deadline = &Deadline::new(is_timed_out);
         let query_terms = QueryTerms::new(&request.query.filter, request.language);
-        let loader =
-            RowLoader { inputs, steps: &stage.steps, definition, index, request, query_terms, read_key, deadline };
+        let loader = RowLoader {
+            inputs,
+            steps: &stage.steps,
+            definition,
+            index,
+            request,
+            query_terms,
+            read_key,
+            deadline,
+        };
         let scan = Scan { aggregation: self, loader, is_visible, is_timed_out, seed };
         let has_late_columns = inputs.early().len() < inputs.from_key.len() || self.round.is_some();
         match (&self.round, stage.selection()) {

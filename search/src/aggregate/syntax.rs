@@ -54,7 +54,8 @@ pub(super) struct AggregateArgs<'a> {
 impl<'a> AggregateArgs<'a> {
     pub(super) fn parse(args: Args<'a>) -> Result<AggregateArgs<'a>, Error> {
         let mut cursor = Cursor(args);
-        let mut syntax = AggregateArgs { search: vec![cursor.value("the query")?], ..AggregateArgs::default() };
+        let mut syntax =
+            AggregateArgs { search: vec![cursor.value("the query")?], ..AggregateArgs::default() };
         while let Some(option) = cursor.next() {
             let name = keyword(option);
             let position = args.len() - cursor.0.len() - 1;

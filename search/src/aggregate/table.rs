@@ -52,7 +52,12 @@ impl Table {
     }
 
     /// Moves rows from the front of this table to `page`, until the page has `len` rows.
-    pub fn fill(&mut self, page: &mut Table, len: usize, is_timed_out: &dyn Fn() -> bool) -> Result<(), Error> {
+    pub fn fill(
+        &mut self,
+        page: &mut Table,
+        len: usize,
+        is_timed_out: &dyn Fn() -> bool,
+    ) -> Result<(), Error> {
         let deadline = &Deadline::new(is_timed_out);
         page.columns.clone_from(&self.columns);
         if page.is_empty() && self.len() <= len {
@@ -69,7 +74,11 @@ impl Table {
     }
 
     /// Removes up to `count` rows, and returns the strings in their last column.
-    pub fn take_keys(&mut self, count: usize, is_timed_out: &dyn Fn() -> bool) -> Result<Vec<Vec<u8>>, Error> {
+    pub fn take_keys(
+        &mut self,
+        count: usize,
+        is_timed_out: &dyn Fn() -> bool,
+    ) -> Result<Vec<Vec<u8>>, Error> {
         let deadline = &Deadline::new(is_timed_out);
         let mut keys = Vec::new();
         while keys.len() < count

@@ -105,9 +105,10 @@ impl Field {
                 return Err(Error::Limit { what: "TEXT fields", limit: limits::TEXT_FIELDS });
             }
             "TEXT" => FieldKind::Text { number: texts as u8, weight: 1.0, is_stemmed: true },
-            "TAG" => {
-                FieldKind::Tag { separator: (key_type == KeyType::Hash).then_some(b','), is_case_sensitive: false }
-            }
+            "TAG" => FieldKind::Tag {
+                separator: (key_type == KeyType::Hash).then_some(b','),
+                is_case_sensitive: false,
+            },
             "NUMERIC" => FieldKind::Numeric,
             "GEO" => FieldKind::Geo,
             "VECTOR" => vector::parse(cursor).inspect(|parsed| vamana = parsed.1)?.0,

@@ -120,7 +120,8 @@ impl Definition {
             return Err(Error::NoFields);
         }
         while let Some(identifier) = cursor.next() {
-            let texts = self.fields.iter().filter(|field| matches!(field.kind, FieldKind::Text { .. })).count();
+            let texts =
+                self.fields.iter().filter(|field| matches!(field.kind, FieldKind::Text { .. })).count();
             let field = Field::parse(identifier, &mut cursor, self.key_type, texts)?;
             if self.field(&field.name).is_some() {
                 return Err(Error::DuplicateField((&field.name).into()));

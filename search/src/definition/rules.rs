@@ -1,6 +1,6 @@
 //! Index options that are evaluated for each document: FILTER, LANGUAGE_FIELD, SCORE_FIELD and PAYLOAD_FIELD.
 
-use super::{Definition, Field, KeyType, FieldKind, Location};
+use super::{Definition, Field, FieldKind, KeyType, Location};
 use crate::error::Error;
 use crate::expression::{Expression, Name, Operand, Value};
 use crate::limits;

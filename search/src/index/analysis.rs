@@ -7,12 +7,12 @@ use crate::definition::{Field, FieldKind};
 use crate::document::{Document, RawValue};
 use crate::error::DocumentError;
 use crate::expression;
-use crate::inverted::{WordForm, Segment, SegmentWriter, Term};
+use crate::inverted::{Segment, SegmentWriter, Term, WordForm};
 use crate::limits;
 use crate::postings::DocId;
 use crate::query::FieldSet;
 use crate::shared::{SmallBytes, TransientMemory};
-use crate::vector::{VectorSpace, Vector};
+use crate::vector::{Vector, VectorSpace};
 use crate::words::{self, Language, MIN_STEMMED_BYTES, lower_case};
 use keyspace::thin::SharedBytes;
 use keyspace::types::geo::Point;
@@ -103,8 +103,9 @@ impl Analyzer<'_> {
                 Ok(Value::Numbers(Vec::from_iter(value.number()), value.rest()))
             }
             FieldKind::Geo => {
-                let scores =
-                    strings.iter().map(|text| geo_score(text).ok_or_else(|| DocumentError::Geo((&**text).into())));
+                let scores = strings
+                    .iter()
+                    .map(|text| geo_score(text).ok_or_else(|| DocumentError::Geo((&**text).into())));
                 Ok(Value::Numbers(scores.collect::<Result<_, _>>()?, None))
             }
             FieldKind::Vector { space, .. } => vectors(&space, strings),
@@ -120,7 +121,8 @@ impl Analyzer<'_> {
         let field = &self.index.definition.fields[place];
         let mut hasher = self.index.hasher.build_hasher();
         strings.iter().for_each(|text| (self.language, &**text).hash(&mut hasher));
-        let mut summary = TextSummary { head: TextHead::new(hasher.finish(), &strings[0]), ..TextSummary::default() };
+        let mut summary =
+            TextSummary { head: TextHead::new(hasher.finish(), &strings[0]), ..TextSummary::default() };
         if self.index.columns[place]
             .summaries
             .head(self.doc)
@@ -168,7 +170,12 @@ impl Analyzer<'_> {
         Some(all)
     }
 
-    fn invert_words(&self, field: &Field, mut words: Vec<(Vec<u8>, u32)>, summary: &mut TextSummary) -> Segment {
+    fn invert_words(
+        &self,
+        field: &Field,
+        mut words: Vec<(Vec<u8>, u32)>,
+        summary: &mut TextSummary,
+    ) -> Segment {
         words.sort_unstable_by(|a, b| a.0.iter().cmp(&b.0).then(a.1.cmp(&b.1)));
         summary.words = words.len() as u32;
         let is_stemmed = matches!(field.kind, FieldKind::Text { is_stemmed: true, .. });

@@ -6,7 +6,7 @@ use super::term::{FieldList, Term};
 use super::{Index, Visibility};
 use crate::deadline::Deadline;
 use crate::error::Error;
-use crate::inverted::{WordForm, List};
+use crate::inverted::{List, WordForm};
 use crate::query::{Dictionary, Pattern};
 
 /// The fields in which a term is looked up.

@@ -22,7 +22,8 @@ impl MergeScheduler {
     ///
     /// A merge needs twice the memory of its inputs, so segments are combined only up to a total of `join_bytes`.
     pub fn begin(&mut self, index: &Index, limit_bytes: usize, join_bytes: usize) -> bool {
-        let max_bytes = self.running_bytes().map_or(limit_bytes, |bytes| limit_bytes.min(bytes / PREEMPTION_FACTOR));
+        let max_bytes =
+            self.running_bytes().map_or(limit_bytes, |bytes| limit_bytes.min(bytes / PREEMPTION_FACTOR));
         let running = self.stack.iter().map(|(_, merge)| merge);
         let due = |field: usize| {
             Some((field, index.columns[field].terms.next_merge(max_bytes, join_bytes, running.clone())?))

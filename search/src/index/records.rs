@@ -69,7 +69,8 @@ impl Records {
 
     pub(super) fn memory_bytes(&self) -> usize {
         let orders = self.by_key.memory_bytes() + self.by_length.memory_bytes();
-        let properties = self.lengths.memory_bytes() + self.scores.memory_bytes() + self.payloads.memory_bytes();
+        let properties =
+            self.lengths.memory_bytes() + self.scores.memory_bytes() + self.payloads.memory_bytes();
         self.slab.memory_bytes() + self.all.memory_bytes() + orders + properties + self.heap_bytes
     }
 

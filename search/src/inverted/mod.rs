@@ -12,7 +12,7 @@ mod merge;
 
 pub(crate) use list::{Cursor, List, gallop};
 pub(crate) use merge::{Merge, MergeOutput};
-pub(crate) use segment::{WordForm, Segment, SegmentWriter, Term, leading_bytes};
+pub(crate) use segment::{Segment, SegmentWriter, Term, WordForm, leading_bytes};
 
 use crate::doc_set::{DocSet, DocSetBuilder};
 use crate::postings::DocId;
@@ -54,7 +54,8 @@ impl InvertedIndex {
 
     /// Returns a term's posting lists from all segments.
     pub(crate) fn lists<'a>(&'a self, text: &[u8]) -> impl Iterator<Item = List<'a>> {
-        let of = move |part: &'a LiveSegment| part.entries_from(text).take_while(move |(own, _)| *own == text);
+        let of =
+            move |part: &'a LiveSegment| part.entries_from(text).take_while(move |(own, _)| *own == text);
         self.parts.iter().flat_map(of).map(|(_, list)| list)
     }
 

@@ -27,7 +27,11 @@ impl<'a> Parser<'a> {
     }
 
     /// Looks up the field, and fails unless its type is `kind`.
-    pub(super) fn field(&self, named: &FieldRef<'a>, kind: &'static str) -> Result<(usize, &'a Field), Error> {
+    pub(super) fn field(
+        &self,
+        named: &FieldRef<'a>,
+        kind: &'static str,
+    ) -> Result<(usize, &'a Field), Error> {
         match self.definition.field(&named.name) {
             Some((place, field)) if field.kind.name() == kind => Ok((place, field)),
             Some(_) => Err(Error::ExpectedField(kind, named.start.at, (&named.name).into())),
@@ -37,7 +41,11 @@ impl<'a> Parser<'a> {
 
     /// Looks up the field. Returns `None` if it cannot match: it is NOINDEX or, in dialect 1, unknown or of the wrong
     /// type.
-    fn searchable(&self, named: &FieldRef<'a>, kind: &'static str) -> Result<Option<(usize, &'a Field)>, Error> {
+    fn searchable(
+        &self,
+        named: &FieldRef<'a>,
+        kind: &'static str,
+    ) -> Result<Option<(usize, &'a Field)>, Error> {
         match self.field(named, kind) {
             Ok(found) => Ok(found.1.is_indexed.then_some(found)),
             Err(_) if self.context.is_dialect_1 => Ok(None),

@@ -1,6 +1,6 @@
 //! The text of FT.EXPLAIN.
 
-use super::{Node, Pattern, Query, VectorClause, TextFields};
+use super::{Node, Pattern, Query, TextFields, VectorClause};
 use crate::deadline::Deadline;
 use crate::definition::Definition;
 use crate::error::Error;

@@ -19,7 +19,7 @@ pub(crate) use proximity::Proximity;
 
 use crate::error::Error;
 use crate::limits;
-use crate::vector::{VectorSpace, Vector};
+use crate::vector::{Vector, VectorSpace};
 use keyspace::types::geo::Point;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;

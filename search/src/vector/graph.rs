@@ -4,7 +4,7 @@
 //! next node reuse the ID and the memory.
 
 use super::links::Links;
-use super::space::{VectorSpace, Vector};
+use super::space::{Vector, VectorSpace};
 use crate::deadline::Deadline;
 use crate::error::Error;
 use crate::postings::Postings;
@@ -71,7 +71,9 @@ impl Points {
     /// Returns the nodes in the order of their distance from `base`.
     fn sorted(&self, base: u32, nodes: &[u32]) -> Vec<Candidate> {
         let mut sorted = Vec::with_capacity(nodes.len());
-        self.measure(&self.slab[base].vector, nodes, |node, distance| sorted.push(Candidate::new(distance, node)));
+        self.measure(&self.slab[base].vector, nodes, |node, distance| {
+            sorted.push(Candidate::new(distance, node))
+        });
         sorted.sort_unstable();
         sorted
     }
@@ -184,7 +186,9 @@ impl Graph {
             loop {
                 let before = best;
                 let targets = self.links.targets(best.node(), level);
-                points.measure(query, targets, |node, distance| best = best.min(Candidate::new(distance, node)));
+                points.measure(query, targets, |node, distance| {
+                    best = best.min(Candidate::new(distance, node))
+                });
                 if best == before {
                     break;
                 }
@@ -226,7 +230,8 @@ impl Graph {
                 return Ok(None);
             }
             beam.deadline.spend(fresh.len())?;
-            points.measure(beam.query, &fresh, |node, distance| frontier.offer(Candidate::new(distance, node)));
+            points
+                .measure(beam.query, &fresh, |node, distance| frontier.offer(Candidate::new(distance, node)));
         }
         Ok(Some(frontier.kept.into_sorted_vec()))
     }

@@ -7,5 +7,5 @@ mod saved;
 mod store;
 
 pub(crate) use saved::hash as stable_hash;
-pub(crate) use space::{ElementType, Metric, VectorSpace, Vector};
+pub(crate) use space::{ElementType, Metric, Vector, VectorSpace};
 pub(crate) use store::{HnswParams, Neighbor, VectorId, Vectors};

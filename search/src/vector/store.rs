@@ -1,8 +1,8 @@
 //! The vectors of one field, with a graph if the field is HNSW.
 
-use super::graph::{BATCH, SearchParams, Graph, Point, Points};
+use super::graph::{BATCH, Graph, Point, Points, SearchParams};
 use super::saved;
-use super::space::{VectorSpace, Vector};
+use super::space::{Vector, VectorSpace};
 use crate::deadline::Deadline;
 use crate::error::Error;
 use crate::postings::{DocId, Postings};
@@ -192,7 +192,7 @@ impl Vectors {
             self.orphans.insert(id);
         } else {
             if let Some((graph, _)) = &mut self.graph {
-            graph.release(id);
+                graph.release(id);
             }
             self.free(id);
         }
@@ -238,8 +238,8 @@ impl Vectors {
         let accepts =
             (filter.is_some() || !self.orphans.is_empty()).then_some(&accepts as &dyn Fn(VectorId) -> bool);
         let budget = filter.map_or(usize::MAX, |(_, budget)| budget);
-        let found =
-            graph.search(&self.points, &SearchParams { query, width, radius: None, accepts, budget, deadline })?;
+        let found = graph
+            .search(&self.points, &SearchParams { query, width, radius: None, accepts, budget, deadline })?;
         Ok(found.filter(|found| found.len() >= width).map(|found| self.with_unlinked(found)))
     }
 
@@ -260,8 +260,10 @@ impl Vectors {
         if let (Some((graph, hnsw)), Some((width, _))) = (&self.graph, self.graph_plan(RANGE_WIDTH, None)) {
             let radius = Some(radius * (1.0 + epsilon.unwrap_or(hnsw.epsilon)));
             let budget = self.points.slab.len() / 2;
-            found = graph
-                .search(&self.points, &SearchParams { query, width, radius, accepts: None, budget, deadline })?;
+            found = graph.search(
+                &self.points,
+                &SearchParams { query, width, radius, accepts: None, budget, deadline },
+            )?;
         }
         let mut neighbors = Vec::new();
         let ids = found.map_or_else(|| self.all(), |found| self.with_unlinked(found));

@@ -1,6 +1,6 @@
 //! Users and roles in files: the `user` and `role` lines of redis.conf, and the file that `aclfile` names.
 
-use crate::role::{self, Roles, PrincipalKind};
+use crate::role::{self, PrincipalKind, Roles};
 use crate::{Acl, ReloadedUsers, RuleError, Rules, has_space_or_nul, initial_default, merge_selectors};
 use command_table::secrets::REDACTED;
 use config::text_file::{self, Pitfall, Syntax, is_false_space};

@@ -36,14 +36,14 @@ pub use file::{check_declaration, check_line, may_replicate, redacted_rules};
 pub use limits::Resource;
 pub use log::{Context, Denial, Reason};
 pub use selector::{DenialReason, Selector, is_channel_among};
-pub use usage::{DelayGuard, UserConnectionGuard, Usage, UsageDelta};
+pub use usage::{DelayGuard, Usage, UsageDelta, UserConnectionGuard};
 pub use user::{Hash, Rules, User};
 
 use config::Settings;
 use failures::LoginFailures;
 use log::Log;
 use parking_lot::RwLock;
-use role::{Roles, PrincipalKind};
+use role::{PrincipalKind, Roles};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
@@ -103,8 +103,11 @@ impl Acl {
 
     /// Returns all roles, and then all users.
     fn entries(&self) -> impl Iterator<Item = (PrincipalKind, Box<[u8]>, Arc<Rules>)> {
-        let roles = self.roles.read().clone().into_iter().map(|(name, rules)| (PrincipalKind::Role, name, rules));
-        roles.chain(self.users().into_iter().map(|user| (PrincipalKind::User, user.name.clone(), user.rules())))
+        let roles =
+            self.roles.read().clone().into_iter().map(|(name, rules)| (PrincipalKind::Role, name, rules));
+        roles.chain(
+            self.users().into_iter().map(|user| (PrincipalKind::User, user.name.clone(), user.rules())),
+        )
     }
 
     /// Returns the lines of ACL LIST.

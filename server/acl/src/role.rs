@@ -26,7 +26,9 @@ impl PrincipalKind {
     }
 
     pub(crate) fn of_keyword(word: &[u8]) -> Option<PrincipalKind> {
-        [PrincipalKind::Role, PrincipalKind::User].into_iter().find(|subject| subject.keyword().as_bytes() == word)
+        [PrincipalKind::Role, PrincipalKind::User]
+            .into_iter()
+            .find(|subject| subject.keyword().as_bytes() == word)
     }
 
     pub(crate) fn apply(self, rules: &mut Rules, rule: &[u8], all_channels: bool) -> Result<(), RuleError> {
@@ -75,7 +77,12 @@ impl Acl {
     }
 
     /// As [`Acl::set`], for a role. Returns its users, each with its previous rules.
-    pub fn set_role(&self, name: &[u8], rules: &[&[u8]], all_channels: bool) -> Result<UpdatedUsers, Vec<u8>> {
+    pub fn set_role(
+        &self,
+        name: &[u8],
+        rules: &[&[u8]],
+        all_channels: bool,
+    ) -> Result<UpdatedUsers, Vec<u8>> {
         check_name(name)?;
         let new = self.changed(PrincipalKind::Role, self.role(name).as_deref(), rules, all_channels)?;
         self.roles.write().insert(name.into(), Arc::new(new));

@@ -327,7 +327,10 @@ impl Selector {
 
     /// Returns the patterns of the keys that can be read. There are none with `allkeys`.
     pub(crate) fn readable_patterns(&self) -> impl Iterator<Item = &[u8]> {
-        self.keys.iter().filter(|known| known.permissions.contains(KeyPermissions::READ)).map(|known| &*known.pattern)
+        self.keys
+            .iter()
+            .filter(|known| known.permissions.contains(KeyPermissions::READ))
+            .map(|known| &*known.pattern)
     }
 
     /// Whether all keys that begin with `prefix` are allowed. Only a pattern that ends in `*` can guarantee that.
@@ -338,7 +341,10 @@ impl Selector {
         let covers =
             |known: &KeyPattern| ends_with_star(&known.pattern) && glob::matches(&known.pattern, prefix);
         self.all_keys
-            || self.keys.iter().any(|known| known.permissions.contains(KeyPermissions::needed(flags)) && covers(known))
+            || self
+                .keys
+                .iter()
+                .any(|known| known.permissions.contains(KeyPermissions::needed(flags)) && covers(known))
     }
 
     /// Whether a channel is allowed. A pattern is allowed only if the rules contain the same pattern.

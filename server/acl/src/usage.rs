@@ -360,7 +360,8 @@ mod tests {
     #[test]
     fn connections_and_their_memory_count_until_they_are_dropped() {
         let usage = limited(&["connections=2", "memory=1kb"]);
-        let (first, mut second) = (UserConnectionGuard::begin(&usage), UserConnectionGuard::begin(&usage).unwrap());
+        let (first, mut second) =
+            (UserConnectionGuard::begin(&usage), UserConnectionGuard::begin(&usage).unwrap());
         assert!(UserConnectionGuard::begin(&usage).is_none());
         second.set_memory(2000);
         assert!(usage.is_over_memory());

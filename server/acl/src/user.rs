@@ -4,7 +4,7 @@ use crate::Call;
 use crate::databases::DatabaseScope;
 use crate::error::RuleError;
 use crate::limits::Limits;
-use crate::role::{self, Roles, PrincipalKind};
+use crate::role::{self, PrincipalKind, Roles};
 use crate::selector::{DenialReason, Selector, find};
 use crate::usage::Usage;
 use arc_swap::ArcSwap;

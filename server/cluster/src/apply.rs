@@ -124,7 +124,7 @@ pub fn settle(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, in_transac
         if is_deferred { deferred.push(decision) } else { execute(cluster, exclusive, decision) }
     }
     for decision in deferred {
-    cluster.decisions.add(decision);
+        cluster.decisions.add(decision);
     }
 }
 

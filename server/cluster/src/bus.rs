@@ -6,7 +6,7 @@ use crate::identity::HandshakeError;
 use crate::link_states::UnsentBytes;
 use crate::queues::{OutgoingMessage, QueuedMessage, ReceivedMessage, send_limit_bytes};
 use crate::renewal::LinkSecurity;
-use crate::secure::{FailedAddresses, LinkError, LinkResult, LinkOpener};
+use crate::secure::{FailedAddresses, LinkError, LinkOpener, LinkResult};
 use crate::socket::{BusSocket, SocketAddrs};
 use cluster_bus::wire::{raw_sender, raw_type};
 use cluster_bus::{Action, Event, LinkId, NodeId, NodeIp};
@@ -328,7 +328,7 @@ impl<'s> Bus<'s> {
             log::notice(&format!("Closing {} outdated cluster links: {reason}.", links.len()));
         }
         for link in links {
-        self.end(link, Event::LinkAborted { link });
+            self.end(link, Event::LinkAborted { link });
         }
     }
 

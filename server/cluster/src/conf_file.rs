@@ -253,7 +253,7 @@ mod tests {
     fn a_failed_save_leaves_no_temporary_file() {
         let dir = tempfile::tempdir().unwrap();
         let (held, _) = ConfFile::open(dir.path(), "nodes.conf", false).unwrap();
-        // A file cannot replace a folder, so the save fails.
+        // A file cannot replace a directory, so the save fails.
         std::fs::remove_file(&held.path).unwrap();
         std::fs::create_dir(&held.path).unwrap();
         let error = held

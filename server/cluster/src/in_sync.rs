@@ -53,7 +53,9 @@ impl Cluster {
         let mut held = self.held_messages.lock();
         while let Some((ticket, Publication { channel, message, is_shard })) = held.front() {
             match self.data.commits().commit_status(*ticket) {
-                CommitStatus::Committed => self.with(|machine, cx| machine.publish(cx, channel, message, *is_shard)),
+                CommitStatus::Committed => {
+                    self.with(|machine, cx| machine.publish(cx, channel, message, *is_shard))
+                }
                 CommitStatus::Pending => return,
                 CommitStatus::Unknown => {}
             }

@@ -41,8 +41,8 @@ use apply::{Decision, DecisionQueue};
 use arc_swap::ArcSwap;
 use bus::BusRequest;
 use cluster_bus::{
-    Action, Config as BusConfig, Cx as BusCx, Event, ClientFacingInfo, LinkId, LogLevel, Machine, NodeId, NodeIp,
-    NodesConf, Seed,
+    Action, ClientFacingInfo, Config as BusConfig, Cx as BusCx, Event, LinkId, LogLevel, Machine, NodeId,
+    NodeIp, NodesConf, Seed,
 };
 use conf_file::ConfFile;
 use config::{Config, Identity, NoFailover, ReplicationMode, Settings};
@@ -52,7 +52,7 @@ use os::work_memory::BUS;
 use os::{Tls, clock, log};
 use parking_lot::Mutex;
 use queues::{HeaderDeduplicator, OutgoingMessage, QueuedMessage};
-use renewal::{LinkSecurity, LinkRenewal};
+use renewal::{LinkRenewal, LinkSecurity};
 use replication::Replication;
 use saves::SaveState;
 use session::{Gate, HoldOwner, Mailboxes, PauseScope, Shared, Ticket, UNTIL_RELEASED};
@@ -63,7 +63,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use store::{Dataset, Publication};
-use threads::{ExclusiveProof, ComponentMutex};
+use threads::{ComponentMutex, ExclusiveProof};
 use tokio::sync::mpsc as tokio_mpsc;
 
 /// The default offset of the bus port from the client port.
@@ -143,8 +143,13 @@ impl Cluster {
         let (to_bus, bus_end) = tokio_mpsc::unbounded_channel();
         let routing = machine.routing();
         let has_transfers = machine.transfers().count() > 0;
-        let core =
-            Core { machine, rng, saves: SaveState::default(), compactor: HeaderDeduplicator::default(), rule: None };
+        let core = Core {
+            machine,
+            rng,
+            saves: SaveState::default(),
+            compactor: HeaderDeduplicator::default(),
+            rule: None,
+        };
         let cluster = Cluster {
             data,
             config: shared.config.clone(),
@@ -307,7 +312,12 @@ impl Cluster {
     }
 
     /// Logs an action, or passes it to the thread that performs it. Sending to the bus fails only if the process is ending.
-    fn carry_out(&self, core: &mut Core, action: Action, last: &mut Option<(Arc<[u8]>, Arc<OutgoingMessage>)>) {
+    fn carry_out(
+        &self,
+        core: &mut Core,
+        action: Action,
+        last: &mut Option<(Arc<[u8]>, Arc<OutgoingMessage>)>,
+    ) {
         match action {
             Action::Send { .. } if core.saves.forbids_messages() => {}
             Action::Log { level, text } => log::line(level_of(level), &text),
@@ -316,7 +326,10 @@ impl Cluster {
                 let (_, message) =
                     last.get_or_insert_with(|| (frame.clone(), core.compactor.compact(&frame)));
                 self.links.add(link, message.queued_bytes());
-                let _ = self.to_bus.send(BusRequest::Send(link, QueuedMessage::new(message.clone(), size_of::<BusRequest>())));
+                let _ = self.to_bus.send(BusRequest::Send(
+                    link,
+                    QueuedMessage::new(message.clone(), size_of::<BusRequest>()),
+                ));
             }
             Action::Connect { .. }
             | Action::Close { .. }

@@ -11,7 +11,7 @@
 
 use crate::Cluster;
 use crate::identity::{self, AuthenticatedPeer, GREETING, HandshakeError, Identities, Secret};
-use crate::renewal::{SecurityPolicy, LinkSecurity};
+use crate::renewal::{LinkSecurity, SecurityPolicy};
 use crate::socket::{BusSocket, SocketAddrs};
 use cluster_bus::{NodeId, NodeIp};
 use config::Settings;
@@ -197,7 +197,13 @@ impl LinkOpener {
             }
             self.identities.save_own_key().await;
             let peer = identity::accept(&self.identities, secrets, self.own_id, &mut stream).await?;
-            return Ok(EstablishedLink { stream, ends, peer: Some(peer), first: Vec::new(), has_tls: *has_tls });
+            return Ok(EstablishedLink {
+                stream,
+                ends,
+                peer: Some(peer),
+                first: Vec::new(),
+                has_tls: *has_tls,
+            });
         }
         match is_auth_required {
             true => Err(LinkError::Unauthenticated),

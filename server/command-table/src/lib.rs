@@ -29,7 +29,9 @@ mod table;
 pub use docs::Tip;
 pub use places::{DbSlot, SlotTarget, collect_slots};
 pub use row::Row;
-pub use spec::{Acl, BeginSearch, ChannelSpec, DatabaseSpec, FindKeys, Flags, Group, KeyFlags, KeySpec, Spec};
+pub use spec::{
+    Acl, BeginSearch, ChannelSpec, DatabaseSpec, FindKeys, Flags, Group, KeyFlags, KeySpec, Spec,
+};
 pub use table::{
     Command, CommandTable, Mode, SHORT_NAME_MAX, check_renames, is_command, prepare, register, table,
 };

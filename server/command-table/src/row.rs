@@ -4,7 +4,7 @@
 use crate::docs::{Deprecated, Docs, Tip};
 use crate::secrets::Secrets;
 use crate::spec::{
-    Acl, ChannelSpec, DatabaseSpec, KeyFinder, Flags, Group, KeyFlags, KeySpec, Spec, VariableFlags,
+    Acl, ChannelSpec, DatabaseSpec, Flags, Group, KeyFinder, KeyFlags, KeySpec, Spec, VariableFlags,
 };
 
 /// A command's declaration. Every row must set [`Row::since`], [`Row::summary`] and [`Row::complexity`].

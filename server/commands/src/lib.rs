@@ -23,14 +23,14 @@ mod admin;
 pub use admin::introspection::all_docs;
 pub use admin::introspection::syntax::{Argument, Kind as ArgumentKind, arguments_of};
 pub use exec::cx::BusyServer;
+pub use exec::permissions::{WrongPassword, check_password, check_permission_now};
 pub use exec::replay::Loader;
 pub use exec::reply_limit::note_disconnection;
-pub use exec::permissions::{WrongPassword, check_password, check_permission_now};
 pub use exec::usage::CommandSizes;
 pub use exec::writes::{WriteRefusal, check_now as check_writes};
-pub use exec::{Batch, ServerConditions, Executor, Invocation, Outcome, Replies, SpecialAccess};
+pub use exec::{Batch, Executor, Invocation, Outcome, Replies, ServerConditions, SpecialAccess};
 pub use metrics::Metrics;
-pub use metrics::declare::{Metric, Group, InfoExposure, PrometheusExposure, MetricKind, Value, View};
+pub use metrics::declare::{Group, InfoExposure, Metric, MetricKind, PrometheusExposure, Value, View};
 pub use metrics::values::Total;
 
 use crate::common::type_commands::TypeCommands;

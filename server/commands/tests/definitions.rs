@@ -234,8 +234,11 @@ mod queues {
     fn push(queue: &mut Queue, args: &[&[u8]]) {
         let command = table().find(args[0]).unwrap();
         let args: ArgVec = args.iter().copied().collect();
-        let target =
-            if command.one_key_first { SlotTarget::One(Slot::of(args.as_argv().get(1))) } else { SlotTarget::Keys };
+        let target = if command.one_key_first {
+            SlotTarget::One(Slot::of(args.as_argv().get(1)))
+        } else {
+            SlotTarget::Keys
+        };
         queue.push(command, args.as_argv(), target, None);
     }
 

@@ -49,7 +49,7 @@ pub use types::{
     Access, AppendFsync, BufferLimit, ClusterAuth, DisklessLoad, Endpoint, Identity, LogFormat,
     LogTimestamps, OnPropagationError, OomScore, ReplicationMode, Sanitize, VersionCheck,
 };
-pub use value::{Kind as ParamKind, Param, Compatibility, memory as memory_bytes};
+pub use value::{Compatibility, Kind as ParamKind, Param, memory as memory_bytes};
 
 use arc_swap::{ArcSwap, Guard};
 use field::{Choice, Field};

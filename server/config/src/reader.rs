@@ -103,7 +103,10 @@ pub trait Reader {
             }
             let place = Location::Line { source: source.to_owned(), number: i + 1, line: line.to_owned() };
             let Some(words) = split_quoted(line) else {
-                return Err(DirectiveError { place, reason: "Unbalanced quotes in configuration line".into() });
+                return Err(DirectiveError {
+                    place,
+                    reason: "Unbalanced quotes in configuration line".into(),
+                });
             };
             let words: Vec<String> = words.as_argv().iter().map(text_of).collect();
             self.read_directive(&words, &place, origin)?;
@@ -112,7 +115,12 @@ pub trait Reader {
     }
 
     /// Reads one directive, or the files of an `include`.
-    fn read_directive(&mut self, words: &[String], place: &Location, origin: Origin) -> Result<(), DirectiveError> {
+    fn read_directive(
+        &mut self,
+        words: &[String],
+        place: &Location,
+        origin: Origin,
+    ) -> Result<(), DirectiveError> {
         let fault = |reason| DirectiveError { place: place.clone(), reason };
         match words {
             [] => Ok(()),

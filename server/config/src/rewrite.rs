@@ -158,7 +158,7 @@ mod tests {
     #[test]
     fn a_failed_replacement_leaves_no_temporary_file() {
         let dir = std::env::temp_dir().join(format!("balas-replace-{}", std::process::id()));
-        // A file cannot replace a folder.
+        // A file cannot replace a directory.
         std::fs::create_dir_all(dir.join("users.acl")).unwrap();
         assert!(replace_file(&dir.join("users.acl"), b"user default").is_err());
         assert_eq!(std::fs::read_dir(&dir).unwrap().count(), 1);

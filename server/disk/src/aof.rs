@@ -44,7 +44,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use store::Dataset;
-use threads::{WakeSignal, ExclusiveProof, OrderedGuard, ComponentMutex};
+use threads::{ComponentMutex, ExclusiveProof, OrderedGuard, WakeSignal};
 use write_log::ReplyGate;
 use writing::OpenAof;
 
@@ -261,7 +261,7 @@ impl Aof {
         core.as_mut().map_or(Ok(()), |core| core.drain(self))?;
         self.data.log().restart_at(proof, offset);
         if let Some(core) = core.as_mut() {
-        core.handle_log_truncation(self);
+            core.handle_log_truncation(self);
         }
         Ok(())
     }

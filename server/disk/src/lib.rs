@@ -21,10 +21,11 @@ mod old_files;
 pub use aof::{Aof, RewriteStatus, Seal, SyncMark, aof_names};
 pub use dialect::warn_if_ambiguous;
 pub use error::LoadError;
-pub use old_files::{BACKUP_MARK, Preserved, FileRetention, marked_old_files, require_data_files};
+pub use old_files::{BACKUP_MARK, FileRetention, Preserved, marked_old_files, require_data_files};
 pub use saves::has_data;
 pub use snapshot::{
-    DatasetLoader, Encoding, RdbMetadata, SnapshotPurpose, Recipient, SlotSnapshots, SnapshotFormat, StagedDataset,
+    DatasetLoader, Encoding, RdbMetadata, Recipient, SlotSnapshots, SnapshotFormat, SnapshotPurpose,
+    StagedDataset,
 };
 
 use config::Config;

@@ -106,7 +106,11 @@ impl Disk {
     }
 
     /// Sets the data files aside. Returns their directory, or `None` if there are no files.
-    pub fn keep_old_files(&self, proof: ExclusiveProof<'_>, retention: FileRetention) -> io::Result<Option<PathBuf>> {
+    pub fn keep_old_files(
+        &self,
+        proof: ExclusiveProof<'_>,
+        retention: FileRetention,
+    ) -> io::Result<Option<PathBuf>> {
         // Repeated restarts from the same files must not push other sets over the limit.
         let keep = |settings: &Settings| match set_with_current_files(settings, retention)? {
             Some(path) => Ok(Some(path)),

@@ -1,6 +1,6 @@
 //! The state of saves: the last results, and whether writes fail because of them.
 
-use crate::{Disk, DirDialect};
+use crate::{DirDialect, Disk};
 use config::{AppendFsync, Settings, strerror};
 use os::{clock, log};
 use parking_lot::Mutex;

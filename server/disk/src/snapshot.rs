@@ -22,7 +22,7 @@ mod progress;
 mod slots;
 mod writer;
 
-pub use format::{Encoding, SnapshotPurpose, Recipient, SnapshotFormat};
+pub use format::{Encoding, Recipient, SnapshotFormat, SnapshotPurpose};
 pub use load::{DatasetLoader, RdbMetadata, StagedDataset};
 pub(crate) use progress::Progress;
 pub use slots::SlotSnapshots;
@@ -155,7 +155,7 @@ impl Snapshots {
         // Close the collector first. Otherwise the snapshot could succeed without the keys that were not yet visited.
         collector.close();
         if let Some(id) = id {
-        self.data.keyspace().end_snapshot(id);
+            self.data.keyspace().end_snapshot(id);
         }
     }
 
@@ -307,8 +307,17 @@ impl Snapshots {
 
     /// Writes a snapshot to `out`: the header, the search indexes, the functions and the keys.
     fn write<W: Write>(&self, moment: &SnapshotContext, walk: &TraversalMode<'_>, out: W) -> io::Result<W> {
-        let SnapshotContext { settings, dialect, head, libraries, indexes, restore_note, dictionary, collector, keys } =
-            moment;
+        let SnapshotContext {
+            settings,
+            dialect,
+            head,
+            libraries,
+            indexes,
+            restore_note,
+            dictionary,
+            collector,
+            keys,
+        } = moment;
         let mut writer = SnapshotWriter::new(collector.encoder, out, *dialect, settings.rdb_checksum)?;
         writer.head(head, settings.aof_timestamp_enabled)?;
         if !indexes.is_empty() {

@@ -1,10 +1,12 @@
 //! Runs FT.AGGREGATE and the searches of FT.HYBRID.
 
-use crate::question::{SearchTarget, Query, ShardRequest, Scope, pattern_options};
+use crate::question::{Query, Scope, SearchTarget, ShardRequest, pattern_options};
 use crate::{Result, SearchError, SearchService};
 use config::Settings;
 use os::random;
-use search::{Aggregation, Args, Definition, Hits, HybridSearch, NodeOptions, RoundPlan, Rows, Source, Table};
+use search::{
+    Aggregation, Args, Definition, Hits, HybridSearch, NodeOptions, RoundPlan, Rows, Source, Table,
+};
 use std::cell::Cell;
 use store::IndexAccess;
 
@@ -46,7 +48,7 @@ impl ShardRequest for Aggregation {
                 lacks_keys.set(true);
                 // The key may have migrated, so let the target, which is queried later, count it.
                 if let Some(scope) = scope {
-                scope.counted.borrow_mut().remove(key);
+                    scope.counted.borrow_mut().remove(key);
                 }
             }
             Ok(())

@@ -4,7 +4,7 @@ use crate::{Deadline, Result, SearchError, SearchService};
 use cluster::Routing;
 use cluster_bus::{NodeId, RouteNode};
 use os::{Socket, log};
-use peers::{TimeoutPolicy, Peer, Route};
+use peers::{Peer, Route, TimeoutPolicy};
 use protocol::{Slot, Value};
 use std::io::{self, ErrorKind};
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Cursors for reading results page by page. A cursor exists only on the node that opened it.
 
 use crate::memory_limit::MemoryLimit;
-use crate::question::{SearchTarget, Query};
+use crate::question::{Query, SearchTarget};
 use crate::{Result, SearchError, SearchService};
 use os::work_memory::{MemoryCharge, QUEUED};
 use os::{clock, random};

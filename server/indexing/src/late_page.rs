@@ -5,7 +5,7 @@
 //! content.
 
 use crate::local::MAX_RETRIES;
-use crate::question::{SearchTarget, Query};
+use crate::question::{Query, SearchTarget};
 use crate::{Result, SearchError, SearchService, patterns};
 use search::{Hit, Hits};
 

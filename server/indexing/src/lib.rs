@@ -43,7 +43,7 @@ pub use memory_limit::MemoryLimit;
 pub use messages::write_info;
 pub use profile::Profile;
 pub use purge::is_quick_to_purge;
-pub use question::{SearchTarget, Query, ShardRequest, Scope, pattern_options};
+pub use question::{Query, Scope, SearchTarget, ShardRequest, pattern_options};
 
 use cluster::Cluster;
 use config::Config;
@@ -51,13 +51,13 @@ use os::{Socket, Tls, clock, data_clock};
 use peers::IdleConnections;
 use pool::Pool;
 use protocol::{Reply, Resp};
-use session::{Gate, Mail, Mailboxes, ConnRequest, Session, Shared, Ticket};
+use session::{ConnRequest, Gate, Mail, Mailboxes, Session, Shared, Ticket};
 use stats::Stats;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Once, Weak};
 use std::time::Duration;
-use store::{IndexAccess, Dataset, LiveIndex};
+use store::{Dataset, IndexAccess, LiveIndex};
 
 type Result<T> = std::result::Result<T, SearchError>;
 

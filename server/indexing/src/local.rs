@@ -1,6 +1,6 @@
 //! Searches this node's keys.
 
-use crate::question::{Query, ShardRequest, Scope, pattern_options};
+use crate::question::{Query, Scope, ShardRequest, pattern_options};
 use crate::{Deadline, JobKind, Result, SearchError, SearchService, patterns};
 use config::Settings;
 use os::data_clock;
@@ -10,7 +10,7 @@ use search::{
 };
 use session::Session;
 use std::sync::Arc;
-use store::{IndexAccess, RequiredFields, LiveIndex, WrittenKeys, with_source};
+use store::{IndexAccess, LiveIndex, RequiredFields, WrittenKeys, with_source};
 
 /// The maximum number of retries when a hit stops matching before its content is read.
 pub(crate) const MAX_RETRIES: usize = 2;
@@ -44,7 +44,12 @@ impl ShardRequest for Request {
         self.needs_only(definition, count)
     }
 
-    fn answer(searches: &SearchService, query: &Query, scope: Option<&Scope<'_>>, access: IndexAccess) -> Result<Hits> {
+    fn answer(
+        searches: &SearchService,
+        query: &Query,
+        scope: Option<&Scope<'_>>,
+        access: IndexAccess,
+    ) -> Result<Hits> {
         searches.search_here(query, scope, access)
     }
 
@@ -81,7 +86,8 @@ impl SearchService {
                     if scope.is_none() {
                         hits = query.request.page(vec![hits]);
                     }
-                    let load = |written| self.load(query, &mut hits.hits, (index, written), access, is_timed_out);
+                    let load =
+                        |written| self.load(query, &mut hits.hits, (index, written), access, is_timed_out);
                     written.as_ref().map(load).transpose().map(|matches| (hits, matches))
                 })?;
             let Some(mut matches) = matches.map(Vec::into_iter) else { return Ok(hits) };
@@ -142,7 +148,11 @@ impl SearchService {
         access: IndexAccess,
     ) -> Result<u64> {
         let is_enough = |count| query.request.needs_only(&query.index.definition, count);
-        let fields = if query.index.old_fields.is_some_and(is_enough) { RequiredFields::Old } else { RequiredFields::All };
+        let fields = if query.index.old_fields.is_some_and(is_enough) {
+            RequiredFields::Old
+        } else {
+            RequiredFields::All
+        };
         self.catch_up(&query.index, fields, scope, access, &query.deadline)
     }
 
@@ -161,7 +171,8 @@ impl SearchService {
         {
             return Err(SearchError::Backlog);
         }
-        let gives_up = || deadline.has_passed() || fields == RequiredFields::All && self.data.lacks_memory_for(index);
+        let gives_up =
+            || deadline.has_passed() || fields == RequiredFields::All && self.data.lacks_memory_for(index);
         let error = || if deadline.has_passed() { SearchError::TIMEOUT } else { SearchError::Unfinished };
         let catch_up = || match scope {
             Some(scope) => {
@@ -177,7 +188,11 @@ impl SearchService {
         let deadline = Deadline::of_client(session, 0);
         self.submit(JobKind::ThisNode, Some(&index.clone()), session, move |searches, _| {
             // If the scan runs out of memory, the command resumes anyway, and its search reports the error.
-            let fields = if searches.data.lacks_memory_for(&index) { RequiredFields::Old } else { RequiredFields::All };
+            let fields = if searches.data.lacks_memory_for(&index) {
+                RequiredFields::Old
+            } else {
+                RequiredFields::All
+            };
             let _ = searches.catch_up(&index, fields, None, IndexAccess::Background, &deadline);
             Ok(())
         })
@@ -251,7 +266,8 @@ impl SearchService {
 
     /// Returns an index's statistics, and the fraction of existing keys that have been scanned.
     pub fn stats_here(&self, live: &LiveIndex, access: IndexAccess) -> (Stats, f64) {
-        let result = self.catch_up(live, RequiredFields::All, None, access, &Deadline::after(STATS_TIMEOUT_MS));
+        let result =
+            self.catch_up(live, RequiredFields::All, None, access, &Deadline::after(STATS_TIMEOUT_MS));
         // Clients treat 1 as "fully indexed", so stay below it while earlier writes are still queued.
         let most = if result.is_ok() { 1.0 } else { 0.99 };
         (live.read(&|| false, Index::stats).unwrap_or_default(), live.scanned().min(most))

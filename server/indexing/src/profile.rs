@@ -1,6 +1,6 @@
 //! FT.PROFILE. After the command has run, each shard runs the query again to collect plan statistics.
 
-use crate::question::{SearchTarget, Query, ShardRequest, Scope};
+use crate::question::{Query, Scope, SearchTarget, ShardRequest};
 use crate::{Result, SearchService};
 use os::clock;
 use protocol::{ArgVec, Reply, Resp};

@@ -9,7 +9,7 @@ use search::Index;
 use session::Mail;
 use std::ops::Range;
 use std::time::Duration;
-use store::{IndexAccess, RequiredFields, IndexSet, LiveIndex, RemovalReason};
+use store::{IndexAccess, IndexSet, LiveIndex, RemovalReason, RequiredFields};
 
 /// The number of keys deleted per period of exclusive access.
 const STEP_KEYS: usize = 2000;
@@ -73,7 +73,11 @@ impl SearchService {
         // If the scan runs out of memory, pause it and free memory by deleting the keys found so far.
         let stops_scan = || self.data.lacks_memory_for(index) || self.is_gone(index);
         // An index that deletes only keys written since its creation does not need to finish a scan.
-        let fields = if index.definition.deletes_only_written_keys() { RequiredFields::Old } else { RequiredFields::All };
+        let fields = if index.definition.deletes_only_written_keys() {
+            RequiredFields::Old
+        } else {
+            RequiredFields::All
+        };
         let mut deleted = 0;
         let result = os::memory::as_data(|| {
             loop {

@@ -2,7 +2,7 @@
 
 use crate::claim::SlotCoverage;
 use crate::messages::{self, ShardResponse};
-use crate::question::{KeySet, SearchTarget, Query, ShardRequest, Scope};
+use crate::question::{KeySet, Query, Scope, SearchTarget, ShardRequest};
 use crate::{Deadline, Result, SearchError, SearchService, cpu, with_cpu_nanos};
 use cluster_bus::{Machine, NodeId, SlotSet};
 use protocol::Value;
@@ -63,7 +63,12 @@ impl SearchService {
         // A slot stays MIGRATING after its target has taken it. The target then answers for it as its owner.
         let migrating = routing.migrating.iter().filter(|&&(slot, _)| before.slots.contains(slot));
         let migrating = migrating.map(|&(slot, target)| (routing.node(target).id, slot)).collect();
-        Ok(ShardResponse { part, ranges: before.ranges.clone(), migrating, counted: scope.counted.into_inner() })
+        Ok(ShardResponse {
+            part,
+            ranges: before.ranges.clone(),
+            migrating,
+            counted: scope.counted.into_inner(),
+        })
     }
 
     /// Returns the shards' partial results, in an order that is the same on every node. Each key counts in only one of

@@ -1,6 +1,6 @@
 //! The per-shard side of FT.TAGVALS and FT.SPELLCHECK.
 
-use crate::question::{Query, ShardRequest, Scope};
+use crate::question::{Query, Scope, ShardRequest};
 use crate::{Result, SearchService};
 use search::{Args, Definition, SpellCheck, TagValues, TermCounts};
 use store::IndexAccess;

@@ -20,7 +20,7 @@
 //! interrupt it.
 
 use crate::heap::strings::compare;
-use crate::meter::{BYTES_PER_STEP, Buffer, Meter, CHUNK_LEN};
+use crate::meter::{BYTES_PER_STEP, Buffer, CHUNK_LEN, Meter};
 use crate::value::Error;
 use std::ops::Range;
 use std::rc::Rc;
@@ -116,7 +116,11 @@ pub(crate) struct Pattern<'a> {
 
 impl<'a> Pattern<'a> {
     /// `can_be_anchored` is false for `gmatch`, where a leading `^` is a literal.
-    pub(crate) fn new(text: &'a [u8], can_be_anchored: bool, meter: &Meter) -> Result<Pattern<'a>, MatchError> {
+    pub(crate) fn new(
+        text: &'a [u8],
+        can_be_anchored: bool,
+        meter: &Meter,
+    ) -> Result<Pattern<'a>, MatchError> {
         let text = &text[..find_byte(meter, 0, text)?.unwrap_or(text.len())];
         match text {
             _ if text.len() > PATTERN_MAX_BYTES => Err(MatchError::Pattern("pattern too complex")),

@@ -67,7 +67,8 @@ fn deep_patterns_have_a_limit() {
 #[test]
 fn a_text_is_found_across_the_windows_of_the_search() {
     let meter = Meter::new();
-    for (len, at) in [(0, 0), (2, 2 * CHUNK_LEN - 1), (5, 3 * CHUNK_LEN), (CHUNK_LEN + 7, 2 * CHUNK_LEN - 3)] {
+    for (len, at) in [(0, 0), (2, 2 * CHUNK_LEN - 1), (5, 3 * CHUNK_LEN), (CHUNK_LEN + 7, 2 * CHUNK_LEN - 3)]
+    {
         let wanted = if len == 0 { String::new() } else { "a".repeat(len - 1) + "b" };
         let text = "a".repeat(at % 7) + &"c".repeat(at - at % 7) + &wanted + "a";
         assert_eq!(find_text(&meter, wanted.as_bytes(), text.as_bytes()), Ok(Some(at)), "{len} bytes");

@@ -98,7 +98,8 @@ impl JobContext<'_> {
                 .sum()
         };
         let stored = measure(Entry::memory_bytes);
-        let size = if CompressionTotals::now().strings > 0 { measure(Entry::plain_memory_bytes) } else { stored };
+        let size =
+            if CompressionTotals::now().strings > 0 { measure(Entry::plain_memory_bytes) } else { stored };
         let mut link = Link::open(self, &[b"ESTABLISH", b"SOURCE", self.job.source.as_bytes()])?;
         let indexes = self.data.indexes();
         let catalog_version = if indexes.is_any() { indexes.current().catalog.last_version() } else { 0 };
@@ -179,7 +180,8 @@ impl Export<'_> {
         let end = data.log().end();
         let ticket = data.commits().ticket_for_all(data.log());
         self.forward_until(|export| {
-            export.out.watch.writes.are_taken_up_to(end) && data.commits().commit_status(ticket) != CommitStatus::Pending
+            export.out.watch.writes.are_taken_up_to(end)
+                && data.commits().commit_status(ticket) != CommitStatus::Pending
         })?;
         // Keys can still expire or be evicted here. These deletions are not sent, because the target makes its own.
         self.out.watch.writes.follow_none();
@@ -368,7 +370,8 @@ impl Output<'_> {
 impl Write for Output<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.add(bytes).map(|()| bytes.len()).map_err(|failure| {
-            let told = matches!(failure, Failure::Disconnected(_)).then(|| self.link.read_final_error()).flatten();
+            let told =
+                matches!(failure, Failure::Disconnected(_)).then(|| self.link.read_final_error()).flatten();
             self.watch.task.job.fail(told.unwrap_or(failure));
             io::ErrorKind::Other.into()
         })

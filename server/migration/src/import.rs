@@ -13,7 +13,7 @@ use replication::{EntryKind, LogEntry};
 use scripting::LibrarySet;
 use session::ExclusiveAccess;
 use std::sync::atomic::Ordering::Relaxed;
-use store::{CommitStatus, IndexProgress, EvictionPause};
+use store::{CommitStatus, EvictionPause, IndexProgress};
 
 /// How often the keys that have arrived are counted.
 const COUNT_INTERVAL_MS: i64 = 100;
@@ -357,7 +357,8 @@ impl Import<'_> {
         let until_ms = clock::steady_ms() + timeout_ms;
         self.sync_aof(self.task.settings().syncs_each_write())?;
         loop {
-            let commit_status = ticket.map_or(CommitStatus::Committed, |ticket| data.commits().commit_status(ticket));
+            let commit_status =
+                ticket.map_or(CommitStatus::Committed, |ticket| data.commits().commit_status(ticket));
             if commit_status == CommitStatus::Committed
                 && self.replicas_behind(offset).iter().all(|replica| self.lagging.contains(replica))
             {
@@ -427,7 +428,8 @@ impl Import<'_> {
             let is = |name: &[u8]| argv.name().eq_ignore_ascii_case(name);
             let slot = match (LogEntry { argv, in_transaction: false }).kind() {
                 EntryKind::Slot(slot)
-                    if task.job.slots.contains(slot) && (!is(b"EVAL") || WrappedCommand::of(argv).is_some()) =>
+                    if task.job.slots.contains(slot)
+                        && (!is(b"EVAL") || WrappedCommand::of(argv).is_some()) =>
                 {
                     Some(slot)
                 }
@@ -436,7 +438,7 @@ impl Import<'_> {
                 EntryKind::WithoutData => continue,
                 _ if is(b"FUNCTION") && argv.len() == 3 && argv.get(1).eq_ignore_ascii_case(b"LOAD") => {
                     if let Some(step) = step.take() {
-                    task.leave(step);
+                        task.leave(step);
                     }
                     task.add_library(argv);
                     continue;
@@ -462,7 +464,7 @@ impl Import<'_> {
             let mut applied = self.applier.apply(argv, slot, None);
             if let ApplyResult::NeedsExclusive = applied {
                 if let Some(step) = step.take() {
-                task.leave(step);
+                    task.leave(step);
                 }
                 let mut exclusive = task.gate.enter_exclusive();
                 task.check()?;
@@ -475,7 +477,7 @@ impl Import<'_> {
         };
         self.applier.end_batch();
         if let Some(step) = step {
-        task.leave(step);
+            task.leave(step);
         }
         result
     }

@@ -7,7 +7,7 @@ use crate::stream::CommandBuffer;
 use config::strerror;
 use nix::poll::PollFlags;
 use os::{Socket, clock, log};
-use peers::{TimeoutPolicy, Peer, Route, is_temporary};
+use peers::{Peer, Route, TimeoutPolicy, is_temporary};
 use protocol::number::parse_u64;
 use protocol::{Argv, Module, Modules};
 use std::io::{self, ErrorKind, Write};
@@ -75,7 +75,11 @@ pub(crate) struct PeerInfo {
 
 impl PeerInfo {
     /// Processes a SYNCSLOTS command from the peer. Returns its message, or `None` if the caller need not act on it.
-    pub(crate) fn process_command(&mut self, task: &JobContext<'_>, argv: Argv<'_>) -> Result<Option<Message>, Failure> {
+    pub(crate) fn process_command(
+        &mut self,
+        task: &JobContext<'_>,
+        argv: Argv<'_>,
+    ) -> Result<Option<Message>, Failure> {
         let is = |at: usize, word: &[u8]| at < argv.len() && argv.get(at).eq_ignore_ascii_case(word);
         if !is(0, b"CLUSTER") || !is(1, b"SYNCSLOTS") {
             return Err(Failure::UnexpectedMessage);
@@ -190,7 +194,8 @@ impl<'t> Link<'t> {
     /// response to each.
     fn parse_messages(&mut self) -> Result<(), Failure> {
         while let Some((argv, _)) = self.input.next().map_err(|_| Failure::UnexpectedMessage)? {
-            if let Some(message) = self.peer.process_command(self.task, argv)?.filter(|message| *message != Message::Ack)
+            if let Some(message) =
+                self.peer.process_command(self.task, argv)?.filter(|message| *message != Message::Ack)
                 && self.unread.replace(message).is_some()
             {
                 return Err(Failure::UnexpectedMessage);

@@ -1,7 +1,7 @@
 //! A buffer of commands that arrive in pieces, from a socket or from the write log.
 
 use os::work_memory::{MemoryCharge, QUEUED};
-use protocol::request::{Limits, RequestParser, ParseStep};
+use protocol::request::{Limits, ParseStep, RequestParser};
 use protocol::{Argv, ReplyError};
 use std::io::{self, Read};
 

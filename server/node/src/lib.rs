@@ -13,4 +13,4 @@ mod server;
 pub use in_sync::{InSyncReport, run as run_in_sync};
 pub use sentinel::{ConfigSaveError, Sentinel, run as run_sentinel};
 pub use server::Server;
-pub use stall::{StallCause, ServiceLevel, Stall, Stalls};
+pub use stall::{ServiceLevel, Stall, StallCause, Stalls};

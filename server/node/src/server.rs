@@ -11,7 +11,7 @@ use migration::Migrations;
 use os::{HttpListeners, Listeners, Shutdown, Tls, clock, random};
 use replication::Replication;
 use scripting::Scripts;
-use session::{ConnectionsByAddress, Audit, ClientMemory, Exclusive, Gate, Mailboxes, Monitors, Shared};
+use session::{Audit, ClientMemory, ConnectionsByAddress, Exclusive, Gate, Mailboxes, Monitors, Shared};
 use stats::Stats;
 use std::io;
 use std::sync::{Arc, OnceLock};

@@ -37,7 +37,7 @@ impl HttpListeners {
         sockets.registered.clear();
         sockets.new = Some(Vec::new());
         if let Some(waker) = &sockets.waker {
-        waker.wake_by_ref();
+            waker.wake_by_ref();
         }
         if settings.http_port != 0 {
             sockets.new = Some(bind_each(settings, settings.http_port, "http", settings.tcp_backlog)?);

@@ -16,4 +16,4 @@ pub use idle::IdleConnections;
 pub use peer::{Peer, command};
 pub use route::Route;
 pub use source::Source;
-pub use wait::{TimeoutPolicy, TICK, is_temporary, wait_for};
+pub use wait::{TICK, TimeoutPolicy, is_temporary, wait_for};

@@ -1,6 +1,6 @@
 //! A blocking connection to another server's client port.
 
-use crate::wait::{TimeoutPolicy, BlockingSocket};
+use crate::wait::{BlockingSocket, TimeoutPolicy};
 use config::{Settings, bytes_of};
 use os::Socket;
 use protocol::{Decoder, Limits, Value};

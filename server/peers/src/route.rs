@@ -1,7 +1,7 @@
 //! Opens a connection: resolves the host, connects from `bind-source-addr`, and performs the TLS handshake.
 
 use crate::source::Source;
-use crate::wait::{TimeoutPolicy, BlockingSocket};
+use crate::wait::{BlockingSocket, TimeoutPolicy};
 use config::Settings;
 use nix::poll::PollFlags;
 use os::{Socket, Tls};

@@ -20,7 +20,7 @@ pub mod system_check;
 mod test_clock;
 
 pub use check::{check_aof, check_config};
-pub use startup::{Prepared, prepare};
+pub use startup::{PreparedStartup, prepare};
 
 use crate::net::{IoPool, accept_forever};
 use cli::Start;
@@ -52,7 +52,7 @@ fn failed(what: &str) -> impl FnOnce(io::Error) -> io::Error {
 const ACCEPT_DELAY_WHILE_LOADING: Duration = Duration::from_millis(100);
 
 /// Starts the threads, and waits for the shutdown. Returns the exit code of the process.
-pub fn run(prepared: Prepared) -> io::Result<i32> {
+pub fn run(prepared: PreparedStartup) -> io::Result<i32> {
     let config = &prepared.config;
     let settings = config.settings_shared();
     // A script may send a signal as soon as the PID file exists.
@@ -108,9 +108,9 @@ pub fn run(prepared: Prepared) -> io::Result<i32> {
         spawn("loader", move || {
             let loaded = crate::process::load::load(&loader)
                 .inspect_err(|error| {
-                if let Some(advice) = error.advice() {
-                log::warning(advice);
-                }
+                    if let Some(advice) = error.advice() {
+                        log::warning(advice);
+                    }
                 })
                 .map_err(io::Error::other);
             drop(loading);

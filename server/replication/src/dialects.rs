@@ -161,7 +161,10 @@ impl ReplicaDialects {
             proven.insert(replica.to_owned());
         }
         let mut attempts = self.attempts.lock();
-        if attempts.get(replica).is_some_and(|attempts| !matches!(attempts.why, IncompatibleReplica::Command { .. })) {
+        if attempts
+            .get(replica)
+            .is_some_and(|attempts| !matches!(attempts.why, IncompatibleReplica::Command { .. }))
+        {
             attempts.remove(replica);
         }
     }
@@ -204,7 +207,8 @@ fn applies(dialect: Dialect, entry: LogEntry<'_>) -> bool {
     // This replica may be Redis 7.4. If it is not, it loses nothing but the expiry.
     let is_harmless =
         dialect == Dialect::Redis72 && !entry.in_transaction && (is(b"HPEXPIREAT") || is(b"HPERSIST"));
-    let rules = if dialect.fork() == Some(Fork::Valkey) { JsonSemantics::Valkey } else { JsonSemantics::Redis };
+    let rules =
+        if dialect.fork() == Some(Fork::Valkey) { JsonSemantics::Valkey } else { JsonSemantics::Redis };
     json_rules::is_safe_for(rules, entry.argv.name())
         && (if is_harmless { Dialect::Redis74 } else { dialect }).applies(entry.argv.iter())
 }
@@ -248,7 +252,9 @@ impl Replication {
         if let Some(key) = &module_key {
             log::notice(&format!("Replica {replica} does not report its modules, and the {key}"));
         }
-        if let Some(why) = unfit.map(IncompatibleReplica::ProbablyValue).or(module_key.map(IncompatibleReplica::ProbablyModule))
+        if let Some(why) = unfit
+            .map(IncompatibleReplica::ProbablyValue)
+            .or(module_key.map(IncompatibleReplica::ProbablyModule))
             && !self.dialects.count(&replica, why.clone())
         {
             log::warning(&format!("Replica {replica} may be too old: {why}"));

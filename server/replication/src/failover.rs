@@ -16,7 +16,7 @@ use os::{clock, log};
 use parking_lot::Mutex;
 use session::HoldOwner;
 use std::time::Duration;
-use threads::{WakeSignal, ExclusiveProof};
+use threads::{ExclusiveProof, WakeSignal};
 
 #[derive(Default)]
 pub struct Failover {

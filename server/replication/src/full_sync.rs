@@ -23,7 +23,7 @@
 use crate::Replication;
 use crate::payload::MARK_LEN;
 use crate::replica::ReplicaState;
-use disk::{Encoding, SnapshotPurpose, Recipient, SnapshotFormat};
+use disk::{Encoding, Recipient, SnapshotFormat, SnapshotPurpose};
 use os::{Socket, clock, log, random, write_some};
 use parking_lot::Mutex;
 use persistence::Dialect;
@@ -225,8 +225,9 @@ impl Replication {
         let mut waiting = self.full_syncs.waiting.lock();
         waiting.retain(|replica| self.has_replica(replica.client));
         let Some(kind) = group.first().or(waiting.first()).map(|replica| replica.kind) else { return };
-        let shares =
-            |other: &WaitingReplica| other.kind.is_sent_like(kind) && encoding_of(other.kind) == encoding_of(kind);
+        let shares = |other: &WaitingReplica| {
+            other.kind.is_sent_like(kind) && encoding_of(other.kind) == encoding_of(kind)
+        };
         group.extend(waiting.extract_if(.., |other| shares(other)));
         let clients = group.iter().map(|replica| replica.client).collect();
         let running = RunningSnapshot {
@@ -247,7 +248,12 @@ impl Replication {
     }
 
     /// Fails if a snapshot in `encoding` that begins at `offset` would be of no use to a replica.
-    fn check_snapshot_for(&self, kind: SnapshotKind, encoding: Option<Encoding>, offset: u64) -> io::Result<()> {
+    fn check_snapshot_for(
+        &self,
+        kind: SnapshotKind,
+        encoding: Option<Encoding>,
+        offset: u64,
+    ) -> io::Result<()> {
         if kind.functions_only {
             return Ok(());
         }
@@ -450,7 +456,8 @@ impl Replication {
 }
 
 fn snapshot_format(kind: SnapshotKind) -> SnapshotFormat {
-    let purpose = if kind.functions_only { SnapshotPurpose::FunctionsForReplicas } else { SnapshotPurpose::Replicas };
+    let purpose =
+        if kind.functions_only { SnapshotPurpose::FunctionsForReplicas } else { SnapshotPurpose::Replicas };
     SnapshotFormat { recipient: kind.recipient, purpose, is_commands: false }
 }
 
@@ -530,7 +537,7 @@ impl Write for Fanout<'_> {
     fn write(&mut self, piece: &[u8]) -> io::Result<usize> {
         const PAUSE: Duration = Duration::from_millis(1);
         for receiver in &mut self.receivers {
-        receiver.sent = 0;
+            receiver.sent = 0;
         }
         loop {
             let timeout = Duration::from_secs(self.replication.config.settings().repl_timeout_seconds.max(1));

@@ -9,7 +9,7 @@
 //! In a cluster, the bus state machine decides which replicas to wait for. A standalone master decides by itself.
 
 use crate::Replication;
-use cluster_bus::{RosterReplica, ReplicaRoster, RosterChange, ReviewRound};
+use cluster_bus::{ReplicaRoster, ReviewRound, RosterChange, RosterReplica};
 use config::ReplicationMode;
 use os::{clock, log};
 use parking_lot::Mutex;
@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64};
 use std::time::Duration;
 use store::EVERYTHING;
-use threads::{WakeSignal, ExclusiveProof};
+use threads::{ExclusiveProof, WakeSignal};
 
 const GETACK: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
 

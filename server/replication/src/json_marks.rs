@@ -9,7 +9,7 @@ use crate::Replication;
 use os::log;
 use persistence::Fork;
 use persistence::json_writers::writer_of_redis;
-use protocol::json_rules::{self, SemanticsMark, JsonSemantics, JsonWriteOrigin};
+use protocol::json_rules::{self, JsonSemantics, JsonWriteOrigin, SemanticsMark};
 use protocol::{ArgVec, Argv};
 use session::{Conn, ReplicaHandshake};
 use std::sync::Arc;

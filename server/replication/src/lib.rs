@@ -74,7 +74,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use store::Dataset;
 use target::ReplicationTarget;
-use threads::{ExclusiveProof, OrderedGuard, ComponentMutex};
+use threads::{ComponentMutex, ExclusiveProof, OrderedGuard};
 use write_log::{PING, WriteLog};
 
 /// The replication state of this node.
@@ -372,11 +372,11 @@ impl Replication {
             if link != 0 {
                 self.mailboxes.post(0, Mail::Push { client: link, bytes: self.acknowledgement() });
                 // The timeout is shorter if the master has moved: a link to its old address can be dead without being closed.
-                let timeout_ms = match self.target.lock().has_moved {
+                let max_silence_ms = match self.target.lock().has_moved {
                     true => timeout_ms.min((settings.repl_ping_period_seconds as i64 + 2) * 1000),
                     false => timeout_ms,
                 };
-                if now_ms - self.master_io_ms.load(Ordering::Relaxed) > timeout_ms {
+                if now_ms - self.master_io_ms.load(Ordering::Relaxed) > max_silence_ms {
                     log::warning("MASTER timeout: no data nor PING received...");
                     self.mailboxes.post(0, Mail::Kill { client: link });
                 }
@@ -405,7 +405,7 @@ impl Replication {
             }
         }
         for client in silent {
-        self.kill(client);
+            self.kill(client);
         }
     }
 

@@ -2,10 +2,10 @@
 
 use crate::attempt::{LinkAttempt, sync_error};
 use crate::master_check::{
-    CAPABILITY, CAPABLE_REPLY, KNOWS_STOP_MARK, PERSISTS_NOTHING, READS_RDB_17, MasterCheck,
+    CAPABILITY, CAPABLE_REPLY, KNOWS_STOP_MARK, MasterCheck, PERSISTS_NOTHING, READS_RDB_17,
 };
-use crate::payload::{SnapshotFileError, MARK_LEN};
-use crate::target::{SyncConsent, Master};
+use crate::payload::{MARK_LEN, SnapshotFileError};
+use crate::target::{Master, SyncConsent};
 use crate::transfer::FullSync;
 use crate::wire::keeping_alive;
 use crate::{LinkState, Replication, SentinelMonitoring};
@@ -283,7 +283,10 @@ impl LinkAttempt<'_> {
     fn failover_answered(&self, answer: &str) -> io::Result<()> {
         if answer.starts_with("+CONTINUE") || answer.starts_with("+FULLRESYNC") {
             self.replication.end_failover();
-            self.replication.watched().filter(SentinelMonitoring::is_watched).inspect(SentinelMonitoring::ask_for_info);
+            self.replication
+                .watched()
+                .filter(SentinelMonitoring::is_watched)
+                .inspect(SentinelMonitoring::ask_for_info);
             return Ok(());
         }
         let exclusive = self.replication.gate.enter_exclusive();

@@ -1,7 +1,7 @@
 //! Reads the [write log](WriteLog) as entries instead of bytes. An entry is one command.
 
 use command_table::{Flags, table};
-use protocol::request::{Limits, RequestParser, ParseStep};
+use protocol::request::{Limits, ParseStep, RequestParser};
 use protocol::{Argv, Slot};
 use std::ops::Range;
 use write_log::WriteLog;
@@ -88,7 +88,9 @@ fn test_whole_entries(
     loop {
         let mut progress = RequestParser::default();
         let consumed = match progress.resume(rest, &limits).ok()? {
-            ParseStep::Command { consumed } => passes(Argv::new(rest, &progress.ranges)).and(Some(consumed))?,
+            ParseStep::Command { consumed } => {
+                passes(Argv::new(rest, &progress.ranges)).and(Some(consumed))?
+            }
             ParseStep::Inline { consumed, args } => passes(args.as_argv()).and(Some(consumed))?,
             ParseStep::Nothing { consumed } => consumed,
             ParseStep::NeedMore => return Some(stream.len() - rest.len()),

@@ -5,7 +5,7 @@ use crate::replica::{Replica, ReplicaState, STOP_MARK, announced_ip, replica_lab
 use crate::{Replication, SentinelMonitoring};
 use disk::Recipient;
 use os::{Socket, clock, log};
-use session::{Conn, Feed, FeedState, Mail, ReplicaHandshake, ConnRequest};
+use session::{Conn, ConnRequest, Feed, FeedState, Mail, ReplicaHandshake};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use threads::ExclusiveProof;
@@ -46,13 +46,17 @@ impl Replication {
         let functions_only = handshake.is_some_and(|said| said.functions_only);
         // A snapshot without keys must not be kept as the RDB file.
         let diskless = !needs_length && (functions_only || self.settings().repl_diskless_sync);
-        let kind =
-            SnapshotKind { diskless, functions_only, recipient: handshake.map_or(Recipient::OwnFiles, recipient) };
+        let kind = SnapshotKind {
+            diskless,
+            functions_only,
+            recipient: handshake.map_or(Recipient::OwnFiles, recipient),
+        };
         let label = replica_label(handshake, conn.session().peer());
         let client = conn.session().id();
         let since_ms = clock::steady_ms();
         let snapshot_only = handshake.is_some_and(|said| said.snapshot_only);
-        let waiting = WaitingReplica { client, socket, kind, expects_fullresync, snapshot_only, label, since_ms };
+        let waiting =
+            WaitingReplica { client, socket, kind, expects_fullresync, snapshot_only, label, since_ms };
         if let Some(offset) = self.request_full_sync(waiting) {
             // The log may have dropped this offset if the other replicas are gone. Then this replica must
             // reconnect.

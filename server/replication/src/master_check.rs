@@ -17,10 +17,10 @@
 use crate::Replication;
 use crate::attempt::{LinkAttempt, sync_error};
 use crate::recorder::OBJECTION_MS;
-use crate::target::{SyncConsent, Master};
+use crate::target::{Master, SyncConsent};
 use os::log;
 use peers::Peer;
-use protocol::lineage::{Lineage, FileOrigin, Term};
+use protocol::lineage::{FileOrigin, Lineage, Term};
 use std::io::{self, Read};
 use std::sync::atomic::Ordering;
 
@@ -158,7 +158,11 @@ impl LinkAttempt<'_> {
     }
 
     /// Returns the master's current offset, if it is available.
-    pub(crate) fn master_offset(&self, wire: &mut Peer<'_>, verdict: &MasterCheck) -> io::Result<Option<u64>> {
+    pub(crate) fn master_offset(
+        &self,
+        wire: &mut Peer<'_>,
+        verdict: &MasterCheck,
+    ) -> io::Result<Option<u64>> {
         if let Some(term) = verdict.lineage().terms.last() {
             return Ok(Some(term.end));
         }
@@ -288,7 +292,8 @@ impl LinkAttempt<'_> {
         }
         let len =
             head.strip_prefix('$').and_then(|len| len.parse::<u64>().ok()).filter(|len| *len <= REPLY_MAX);
-        let len = len.ok_or_else(|| sync_error(format!("Unexpected reply to {command} from master: {head}")))?;
+        let len =
+            len.ok_or_else(|| sync_error(format!("Unexpected reply to {command} from master: {head}")))?;
         let mut text = vec![0; len as usize + 2];
         wire.input.read_exact(&mut text)?;
         Ok(Some(String::from_utf8_lossy(&text).trim_end().to_owned()))

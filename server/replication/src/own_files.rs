@@ -10,7 +10,7 @@ use crate::target::SyncConsent;
 use config::strerror;
 use disk::{BACKUP_MARK, FileRetention};
 use os::log;
-use protocol::lineage::{Lineage, Relation, FileOrigin};
+use protocol::lineage::{FileOrigin, Lineage, Relation};
 use std::io::{self, ErrorKind};
 use threads::ExclusiveProof;
 
@@ -116,7 +116,8 @@ impl LinkAttempt<'_> {
         if facts.master != MasterData::HasAllWrites {
             replication.disk.save_before_keeping();
         }
-        let retention = if reason == Reason::Superseded { FileRetention::Superseded } else { FileRetention::Unique };
+        let retention =
+            if reason == Reason::Superseded { FileRetention::Superseded } else { FileRetention::Unique };
         let why = reason.text(&format!("{}:{}", self.master.host, self.master.port));
         let exclusive = self.enter_exclusive()?;
         match replication.set_files_aside(exclusive.proof(), retention, &why) {
@@ -156,7 +157,12 @@ impl Replication {
     }
 
     /// Sets the files aside, and logs how to bring them back.
-    fn set_files_aside(&self, proof: ExclusiveProof<'_>, retention: FileRetention, why: &str) -> io::Result<()> {
+    fn set_files_aside(
+        &self,
+        proof: ExclusiveProof<'_>,
+        retention: FileRetention,
+        why: &str,
+    ) -> io::Result<()> {
         let kept = self.disk.keep_old_files(proof, retention);
         log::warning(&match &kept {
             Ok(Some(path)) => format!(

@@ -38,7 +38,10 @@ pub(crate) struct PrefixHookReader<'a, R> {
 }
 
 impl<'a, R> PrefixHookReader<'a, R> {
-    pub(crate) fn new(source: R, after_head: &'a mut dyn FnMut() -> io::Result<()>) -> PrefixHookReader<'a, R> {
+    pub(crate) fn new(
+        source: R,
+        after_head: &'a mut dyn FnMut() -> io::Result<()>,
+    ) -> PrefixHookReader<'a, R> {
         PrefixHookReader { source, head_bytes_left: HEAD_BYTES, after_head: Some(after_head) }
     }
 }

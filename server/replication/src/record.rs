@@ -5,7 +5,7 @@
 //! through. Only cluster nodes and servers monitored by Sentinel keep a record. `docs/internals/formats.md` describes
 //! the format.
 
-use protocol::lineage::{Lineage, FileOrigin, Term};
+use protocol::lineage::{FileOrigin, Lineage, Term};
 use sentinel::{Address, RestartRules};
 use std::fmt;
 use store::StartupFiles;
@@ -93,7 +93,7 @@ impl RestartRecord {
             (StartupFiles::Aof { quiet: None, .. }, Some(point)) if lineage.find(&point.replid).is_some() => {
                 let newest = lineage.terms.last_mut().filter(|term| term.replid == point.replid);
                 if let Some(term) = newest {
-                term.end = point.end;
+                    term.end = point.end;
                 }
             }
             (_, Some(point)) => lineage.cut_at(point),
@@ -113,7 +113,9 @@ impl RestartRecord {
             () if !is_recorded => FileOrigin::Unknown,
             () if self.was_replaced(is_aof, point.as_ref()) => FileOrigin::Replaced,
             // An operator may have restored a copy of the last save, which looks like this node's own file.
-            () if self.end == ShutdownKind::Unsaved && lineage.start == FileOrigin::Own => FileOrigin::Unknown,
+            () if self.end == ShutdownKind::Unsaved && lineage.start == FileOrigin::Own => {
+                FileOrigin::Unknown
+            }
             () => lineage.start,
         };
         let is_provisional = match lineage.start {
@@ -140,7 +142,8 @@ impl RestartRecord {
     /// written it.
     pub(crate) fn is_last_dataset(&self, files: &StartupFiles) -> bool {
         let is_newer_than_record = self.end == ShutdownKind::Open && self.point_of(files) != self.files_at;
-        self.end == ShutdownKind::Saved || self.source.is_some() && (self.is_unchanged || is_newer_than_record)
+        self.end == ShutdownKind::Saved
+            || self.source.is_some() && (self.is_unchanged || is_newer_than_record)
     }
 
     /// Whether the AOF was truncated or edited after a crash. In other cases, the files' replication position reveals a
@@ -380,7 +383,8 @@ mod tests {
 
     #[test]
     fn the_files_of_format_3_are_converted() {
-        let replica = RestartRecord::of_format_3("replica 17 b a 6 10.0.0.1:6379\n", "confirmations=2,guard=1\n");
+        let replica =
+            RestartRecord::of_format_3("replica 17 b a 6 10.0.0.1:6379\n", "confirmations=2,guard=1\n");
         assert_eq!(replica.source.as_deref(), Some("10.0.0.1:6379"));
         assert!(replica.rules.is_some_and(|rules| rules.confirmations == 2 && rules.keeps_data));
         for state in ["master 17 b 0 -1\n", "unsaved 17 b 0 -1 12.34.56\n"] {

@@ -38,8 +38,10 @@ impl RecordFile {
                     log::warning(&format!("{} is damaged, and is ignored", own.display()));
                 }
                 let obsolete = [state, rules, own].into_iter().filter(|path| path.exists()).collect();
-                let record =
-                    RestartRecord::of_format_3(&state_text.unwrap_or_default(), &rules_text.unwrap_or_default());
+                let record = RestartRecord::of_format_3(
+                    &state_text.unwrap_or_default(),
+                    &rules_text.unwrap_or_default(),
+                );
                 (RecordFile { obsolete, ..RecordFile::default() }, record)
             }
         }

@@ -5,12 +5,12 @@
 
 use crate::Replication;
 use crate::dump_id::DumpId;
-use crate::record::{ADDRESSES_MAX, ShutdownKind, RestartRecord};
+use crate::record::{ADDRESSES_MAX, RestartRecord, ShutdownKind};
 use crate::record_file::RecordFile;
 use config::{Config, Settings};
 use os::{clock, log, random};
 use parking_lot::Mutex;
-use protocol::lineage::{Lineage, FileOrigin, Term};
+use protocol::lineage::{FileOrigin, Lineage, Term};
 use sentinel::{Address, PLANNED_START_MS, RestartRules};
 use session::HoldOwner;
 use std::ops::Range;
@@ -18,7 +18,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use store::StartupFiles;
-use threads::{WakeSignal, ExclusiveProof};
+use threads::{ExclusiveProof, WakeSignal};
 
 /// How long after a provisional term's first write a replica can still object.
 pub(crate) const OBJECTION_MS: i64 = 5000;
@@ -235,8 +235,9 @@ impl Replication {
         if was_replica && !self.is_replica() && matches!(files, StartupFiles::Aof { quiet: None, .. }) {
             restart.lineage.push(Term::new(random::hex(40), 0));
         }
-        let point =
-            last.point_of(files).filter(|_| !is_replaced || !matches!(files, StartupFiles::Dump { point: None }));
+        let point = last
+            .point_of(files)
+            .filter(|_| !is_replaced || !matches!(files, StartupFiles::Dump { point: None }));
         let is_known = point.as_ref().is_some_and(|point| last.lineage.find(&point.replid).is_some());
         let empty_at = last.empty_at.clone().filter(|point| restart.lineage.terms.last() == Some(point));
         let may_lack_data = restart.is_provisional && !restart.is_complete;
@@ -521,7 +522,7 @@ impl Replication {
             lineage.push(Term { is_provisional: history.is_provisional(), ..Term::new(replid, 0) });
         }
         if let Some(term) = lineage.terms.last_mut() {
-        term.end = 0;
+            term.end = 0;
         }
         // Only a provisional term needs `has_keys`. Otherwise it stays true, so that the record is not rewritten each time the
         // dataset becomes empty.

@@ -38,7 +38,7 @@ impl Replication {
                 let peers = replication.target.lock().former_peers.clone();
                 // A peer that is down, or does not know the command, is tried again in the next round.
                 for peer in &peers {
-                let _ = replication.report_to(peer);
+                    let _ = replication.report_to(peer);
                 }
                 std::thread::sleep(PERIOD);
             }
@@ -94,7 +94,9 @@ impl Replication {
             Address::parse(address).is_some_and(|caller| self.target.lock().overruled.contains(&caller));
         let is_expected = is_overruled || self.is_replica() || self.recorder.misses_replica();
         if replids == OWN_MASTER || is_related && is_expected {
-            self.watched().filter(|watched| watched.server_waits(address)).inspect(SentinelMonitoring::ask_for_info);
+            self.watched()
+                .filter(|watched| watched.server_waits(address))
+                .inspect(SentinelMonitoring::ask_for_info);
         }
     }
 }

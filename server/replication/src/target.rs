@@ -5,7 +5,7 @@ use crate::recorder::LoadedFiles;
 use crate::recovery::Recoveries;
 use crate::replica::STOP_MARK;
 use crate::{LinkState, Replication};
-use cluster_bus::{Failover, Failovers, MasterLink, DatasetOrigin};
+use cluster_bus::{DatasetOrigin, Failover, Failovers, MasterLink};
 use os::{clock, log};
 use sentinel::Address;
 use session::{Conn, ExclusiveAccess};
@@ -225,7 +225,9 @@ impl Replication {
                 _ if target.master.is_some() && self.data.history().is_restored() => DatasetOrigin::Restored,
                 _ if !target.has_history() => DatasetOrigin::Foreign,
                 (Some(until_ms), _) => DatasetOrigin::Replica { until_ms },
-                (None, Some(until_ms)) if before_stop_ms != Some(until_ms) => DatasetOrigin::Master { until_ms },
+                (None, Some(until_ms)) if before_stop_ms != Some(until_ms) => {
+                    DatasetOrigin::Master { until_ms }
+                }
                 (None, _) => DatasetOrigin::Copy,
             },
             was_in_sync: self.is_link_up() || target.was_in_sync,

@@ -13,7 +13,7 @@
 use crate::Replication;
 use crate::attempt::{LinkAttempt, sync_error};
 use crate::master_check::MasterCheck;
-use crate::payload::{SnapshotFileError, MARK_LEN, PrefixHookReader, receive_exactly, receive_until};
+use crate::payload::{MARK_LEN, PrefixHookReader, SnapshotFileError, receive_exactly, receive_until};
 use crate::target::SyncConsent;
 use crate::wire::keeping_alive;
 use config::{DisklessLoad, strerror};
@@ -155,8 +155,9 @@ impl LinkAttempt<'_> {
         if let Some(error) = head.strip_prefix('-') {
             return Err(sync_error(format!("MASTER aborted replication with an error: {error}")));
         }
-        let payload =
-            head.strip_prefix('$').ok_or_else(|| sync_error(format!("Bad protocol from MASTER: '{head}'")))?;
+        let payload = head
+            .strip_prefix('$')
+            .ok_or_else(|| sync_error(format!("Bad protocol from MASTER: '{head}'")))?;
         match payload.strip_prefix("EOF:") {
             Some(mark) if mark.len() == MARK_LEN => {
                 log::notice(&format!(
@@ -166,7 +167,8 @@ impl LinkAttempt<'_> {
             }
             Some(_) => Err(sync_error("bad end mark from MASTER")),
             None => {
-                let len = payload.parse().map_err(|_| sync_error(format!("bad length from MASTER: '{head}'")))?;
+                let len =
+                    payload.parse().map_err(|_| sync_error(format!("bad length from MASTER: '{head}'")))?;
                 log::notice(&format!(
                     "MASTER <-> REPLICA sync: receiving {len} bytes from master to {destination}"
                 ));
@@ -399,8 +401,10 @@ fn read_staged(
     let failed = |error: &str| {
         sync_error(format!("Failed trying to load the MASTER synchronization DB from socket: {error}"))
     };
-    let read =
-        attempt.replication.disk.load_staged(PrefixHookReader::new(Read::take(&mut wire.input, len), after_head));
+    let read = attempt
+        .replication
+        .disk
+        .load_staged(PrefixHookReader::new(Read::take(&mut wire.input, len), after_head));
     let (staged, loaded, mut leftover) = read.map_err(|error| attempt.unloadable(&error, " from socket"))?;
     if let PayloadEnd::Marker(mark) = payload_end {
         let mut found = leftover.drain(..leftover.len().min(mark.len())).collect::<Vec<u8>>();

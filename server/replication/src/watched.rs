@@ -7,7 +7,7 @@ use os::{clock, log};
 use parking_lot::Mutex;
 use protocol::link::CloseKind;
 use protocol::restart_wait::RestartWait;
-use sentinel::{Address, Hello, Notice, RestartRules, StartRole, SentinelWatch, WatchState};
+use sentinel::{Address, Hello, Notice, RestartRules, SentinelWatch, StartRole, WatchState};
 use session::{ClientMode, Conn, HoldOwner, Session, SessionFlags};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -2,7 +2,7 @@
 
 use crate::attempt::LinkAttempt;
 use parking_lot::Mutex;
-use peers::{TimeoutPolicy, Peer, Route};
+use peers::{Peer, Route, TimeoutPolicy};
 use std::io::{self, Write};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;

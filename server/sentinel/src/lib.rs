@@ -38,4 +38,4 @@ pub use notice::{Notice, RoleState, RoleVerdict, WatchState};
 pub use scripts::{PendingScript, ScriptAction, ScriptExit, ScriptId, ScriptQueue};
 pub use settings::{Conf, Epoch, GlobalOptions, MasterConf, MasterOptions, SentinelId};
 pub use timing::Timing;
-pub use watch::{PLANNED_START_MS, RestartRules, StartRole, SentinelWatch};
+pub use watch::{PLANNED_START_MS, RestartRules, SentinelWatch, StartRole};

@@ -235,7 +235,10 @@ mod tests {
     fn texts_and_back() {
         let text = "balas-notice sentinel=5e1f,verdict=wait,sentinels=3,votes=2,hold=1,guard=0";
         let notice = Notice::parse(&format!("{text},later=1")).expect("a notice");
-        assert_eq!((notice.verdict, notice.votes_needed, notice.wants_data_kept), (RoleVerdict::Wait, 2, false));
+        assert_eq!(
+            (notice.verdict, notice.votes_needed, notice.wants_data_kept),
+            (RoleVerdict::Wait, 2, false)
+        );
         assert_eq!((notice.replicas, notice.down_after_ms, notice.link), (0, 0, None));
         let text = format!("{text},replicas=2,down_after_ms=5000,link=77");
         assert_eq!(Notice::parse(&text).expect("a notice").to_string(), text);

@@ -17,7 +17,7 @@
 use crate::address::Address;
 use crate::notice::{Fields, Notice, RoleState, RoleVerdict, WatchState};
 use crate::settings::SentinelId;
-use protocol::link::{EndpointsDigest, CloseKind, grace_period_ms, indicates_peer_exit};
+use protocol::link::{CloseKind, EndpointsDigest, grace_period_ms, indicates_peer_exit};
 use protocol::restart_wait::RestartWait;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -298,7 +298,9 @@ impl SentinelWatch {
     /// graceful close must come from a proxy.
     pub fn link_ended(&mut self, now_ms: i64, link: EndpointsDigest, end: CloseKind) {
         self.links.remove(&link.bits());
-        for heard in self.notices.values_mut().filter(|heard| indicates_peer_exit(end, link, heard.notice.link)) {
+        for heard in
+            self.notices.values_mut().filter(|heard| indicates_peer_exit(end, link, heard.notice.link))
+        {
             heard.has_evidence = true;
             self.has_new_evidence = true;
         }
@@ -321,7 +323,9 @@ impl SentinelWatch {
     fn supporters(&self, now_ms: i64) -> usize {
         let supports = |heard: &&ReceivedNotice| {
             let valid_ms = heard.notice.down_after_ms.clamp(NOTICE_PERIOD_MS, NOTICE_MS);
-            heard.notice.verdict == RoleVerdict::Master && !heard.has_evidence && now_ms - heard.at_ms <= valid_ms
+            heard.notice.verdict == RoleVerdict::Master
+                && !heard.has_evidence
+                && now_ms - heard.at_ms <= valid_ms
         };
         self.notices.values().filter(supports).count()
     }
@@ -361,7 +365,8 @@ impl SentinelWatch {
         if verdict != RoleVerdict::Replica && self.named_by.len() < NOTICES_MAX {
             self.named_by.insert(notice.sentinel.clone());
         }
-        self.notices.insert(notice.sentinel.clone(), ReceivedNotice { notice, at_ms: now_ms, has_evidence: false });
+        self.notices
+            .insert(notice.sentinel.clone(), ReceivedNotice { notice, at_ms: now_ms, has_evidence: false });
         self.derive_rules(now_ms);
         self.lost_data_since_ms.take_if(|_| awaits_loading);
         // A Sentinel that has lost its sentinel.conf does not know of the others yet.

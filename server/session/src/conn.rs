@@ -227,7 +227,7 @@ impl Conn {
         if is_idle {
             self.input.shrink_to_fit();
             if let Some(large) = &mut self.large {
-            large.shrink();
+                large.shrink();
             }
             self.output.shrink_to_fit();
             self.uncommitted.shrink_to_fit();

@@ -237,7 +237,9 @@ impl Debugger {
             b"r" | b"redis" | b"v" | b"valkey" | b"server" if words.len() > 1 => {
                 return DebuggerAction::Call(words[1..].to_vec());
             }
-            b"p" | b"print" => return DebuggerAction::Print(words.get(1).cloned().filter(|_| words.len() == 2)),
+            b"p" | b"print" => {
+                return DebuggerAction::Print(words.get(1).cloned().filter(|_| words.len() == 2));
+            }
             b"m" | b"maxlen" => self.limit_len(number(1)),
             b"b" | b"break" => self.change_breakpoints(&words[1..]),
             b"l" | b"list" => {

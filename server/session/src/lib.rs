@@ -45,7 +45,7 @@ pub use addresses::{AddressPermit, ConnectionsByAddress};
 pub use audit::{Audit, check_audit_file};
 pub use client_type::{ClientType, has_memory_limit};
 pub use conn::{Conn, REPLIES_BYTES, SMALL_REPLIES_BYTES, WaitState};
-pub use debugger::{DebuggerAction, Debugger};
+pub use debugger::{Debugger, DebuggerAction};
 pub use feed::{Feed, FeedState};
 pub use holds::{HoldOwner, Holds, PauseScope, UNTIL_RELEASED};
 pub use io_state::{ExclusiveAccess, IoState};
@@ -57,13 +57,13 @@ pub use monitor::{Monitors, append_quoted};
 pub use output::{Output, SharedString};
 pub use queue::{Multi, Queue, QueuedCommand};
 pub use receipt::{Receipt, Receipts};
-pub use request::{ReplicaHandshake, ConnRequest};
+pub use request::{ConnRequest, ReplicaHandshake};
 pub use session::{ClientMode, CommandFailure, JsonEvidence, ReplyMode, Session, SessionFlags, Waiter};
 pub use subscriptions::{SubscriptionKind, Subscriptions};
 pub use tracking::{TrackingOpt, TrackingOptions};
 pub use uncommitted::Ticket;
 pub use view::{ClientView, redirect};
-pub use wait::{BlockedOn, AofRequirement, Wait};
+pub use wait::{AofRequirement, BlockedOn, Wait};
 
 use std::sync::Arc;
 

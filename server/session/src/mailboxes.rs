@@ -4,7 +4,7 @@
 //! its current thread. Messages to one client stay in order during a move.
 
 use crate::Delivery;
-use crate::receipt::{ReceiptNotifier, Receipt};
+use crate::receipt::{Receipt, ReceiptNotifier};
 use crate::{Conn, Mail, Mailbox, Session};
 use foldhash::{HashMap, HashSet};
 use os::Shrink;
@@ -100,7 +100,7 @@ impl Mailboxes {
     /// Makes the threads that are in use check their waiting clients.
     pub fn wake_all(&self) {
         for thread in 0..self.in_use.load(Ordering::Relaxed) {
-        self.post_to(thread, Mail::Wake);
+            self.post_to(thread, Mail::Wake);
         }
     }
 

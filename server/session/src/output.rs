@@ -173,7 +173,7 @@ impl Output {
     fn push_blocks<'b>(&mut self, bytes: &'b [u8]) -> &'b [u8] {
         let mut blocks = bytes.chunks_exact(BLOCK_BYTES);
         for block in blocks.by_ref() {
-        self.push(Piece::Block(block.into()));
+            self.push(Piece::Block(block.into()));
         }
         blocks.remainder()
     }

@@ -7,13 +7,13 @@ mod interests;
 pub use ending::ReplyMode;
 
 use crate::{
-    BlockedOn, Debugger, Multi, Receipt, ReplicaHandshake, ConnRequest, SharedString, Subscriptions, Ticket,
+    BlockedOn, ConnRequest, Debugger, Multi, Receipt, ReplicaHandshake, SharedString, Subscriptions, Ticket,
     TrackingOptions,
 };
-use acl::{Acl, UserConnectionGuard, User};
+use acl::{Acl, User, UserConnectionGuard};
 use command_table::{Command, DbSlot};
 use os::Socket;
-use protocol::json_rules::{SemanticsMark, JsonWriteOrigin};
+use protocol::json_rules::{JsonWriteOrigin, SemanticsMark};
 use protocol::{ArgVec, Resp};
 use std::os::fd::{AsFd, AsRawFd};
 use std::sync::atomic::AtomicBool;

@@ -18,7 +18,7 @@ mod transfer;
 pub use commandlog::LogKind;
 pub use expiry::ExpirySample;
 pub use histogram::Distribution;
-pub use history::{HISTORY_PERIOD_MS, READINGS_MAX, LoadSample, Traffic};
+pub use history::{HISTORY_PERIOD_MS, LoadSample, READINGS_MAX, Traffic};
 pub use slots::SlotCounters;
 
 use command_table::table;
@@ -150,7 +150,7 @@ impl ThreadStats {
         for command in &self.commands {
             Counter::reset_all(&[&command.calls, &command.nanos, &command.rejected, &command.failed]);
             if let Some(times) = command.times.get() {
-            times.reset();
+                times.reset();
             }
         }
         Counter::reset_all(&[&self.processed, &self.hits, &self.misses, &self.expired, &self.error_replies]);

@@ -78,7 +78,8 @@ mod tests {
             for (ignores_limit, on_replica) in [(false, on_replica_with_limit), (true, Exempt)] {
                 settings.replica_ignore_maxmemory = ignores_limit;
                 let by_role = |is_loading| {
-                    [false, true].map(|is_replica| MemoryLimitAction::decide(&settings, is_replica, is_loading))
+                    [false, true]
+                        .map(|is_replica| MemoryLimitAction::decide(&settings, is_replica, is_loading))
                 };
                 assert_eq!(by_role(false), [on_master, on_replica]);
                 assert_eq!(by_role(true), [Exempt; 2]);

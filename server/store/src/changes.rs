@@ -57,10 +57,10 @@ impl Dataset {
             Change::Leaving => {
                 let Some(side) = slot.side() else { return };
                 for (key, _) in side.watched.iter() {
-                self.watches.touch(side, key);
+                    self.watches.touch(side, key);
                 }
                 for (key, _) in side.blocked.iter() {
-                self.notify_waiters(side, db, key);
+                    self.notify_waiters(side, db, key);
                 }
                 for key in side.tracked.keys().map(Box::<[u8]>::from).collect::<Vec<_>>() {
                     self.tracking.changed(slot, &key, false, &mut effects.tracked);
@@ -73,7 +73,7 @@ impl Dataset {
                     _ => slot.get(key).is_some(),
                 };
                 for (key, _) in side.watched.iter().filter(is_changed) {
-                self.watches.touch(side, key);
+                    self.watches.touch(side, key);
                 }
                 effects.ready.extend(side.blocked.iter().filter(is_changed).map(|(key, _)| (db, key.into())));
             }
@@ -121,7 +121,7 @@ impl Dataset {
     fn record_dataset(&self, sole: &SoleAccess<'_>, change: Change<'_>) {
         let mut effects = Effects::default();
         for db in self.keyspace.dbs().iter() {
-        self.record_database(sole, db, change, &mut effects);
+            self.record_database(sole, db, change, &mut effects);
         }
         self.send_invalidations(&mut effects.tracked);
     }

@@ -175,9 +175,9 @@ impl Commits {
     /// from this node's files or former master.
     pub fn begin_term(&self, _: ExclusiveProof<'_>, log: &WriteLog) {
         if let Some(offsets) = self.by_slot.get() {
-        for offset in offsets.iter() {
-        offset.store(0, Relaxed);
-        }
+            for offset in offsets.iter() {
+                offset.store(0, Relaxed);
+            }
         }
         self.all_slots.store(log.end(), Relaxed);
         self.began_at.store(log.end(), Relaxed);

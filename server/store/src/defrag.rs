@@ -8,7 +8,7 @@ use crate::memory_policy::{DefragAssist, DefragPace, URGENT_PERCENT};
 use config::Settings;
 use crossbeam_utils::CachePadded;
 use keyspace::Keyspace;
-use keyspace::defrag::{IsSparse, DefragPass, PassStatus, DefragCounts};
+use keyspace::defrag::{DefragCounts, DefragPass, IsSparse, PassStatus};
 use os::{clock, memory};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};

@@ -296,7 +296,7 @@ impl Effects {
     fn ends_with_follow_up(&self, db: usize, head: &[&[u8]]) -> bool {
         let mut encoded = Vec::new();
         for arg in head {
-        Reply::new(&mut encoded, Resp::V2).bulk(arg);
+            Reply::new(&mut encoded, Resp::V2).bulk(arg);
         }
         let args = self.stream[self.follow_up.clone()].splitn(2, |&b| b == b'\n').nth(1);
         self.follow_up.end == self.stream.len()

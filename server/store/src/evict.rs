@@ -3,11 +3,11 @@
 use crate::effects::Effects;
 use crate::removed::RemovalReason;
 use crate::tracking::Invalidations;
-use crate::{MemoryLimitAction, Dataset, headroom, import_overshoot_bytes};
+use crate::{Dataset, MemoryLimitAction, headroom, import_overshoot_bytes};
 use config::Settings;
 use crossbeam_utils::CachePadded;
 use keyspace::access::{self, LfuConfig};
-use keyspace::evict::{Evictor, EvictionConfig, NoVictim, Victim};
+use keyspace::evict::{EvictionConfig, Evictor, NoVictim, Victim};
 use lock_order::Level;
 use parking_lot::Mutex;
 use stats::latency::Event;
@@ -53,7 +53,9 @@ impl AccessClock {
     pub(crate) fn touched(&self, before: u32, rng: &mut fastrand::Rng) -> u32 {
         match self.counting {
             AccessMetric::LastUse | AccessMetric::LastChange => self.lru,
-            AccessMetric::Frequency(eviction_config) => access::lfu_touch(before, self.now_ms, eviction_config, rng),
+            AccessMetric::Frequency(eviction_config) => {
+                access::lfu_touch(before, self.now_ms, eviction_config, rng)
+            }
         }
     }
 
@@ -161,7 +163,7 @@ impl Eviction {
     /// Resets the counters, for CONFIG RESETSTAT.
     pub fn reset(&self) {
         for evictor in self.evictors.iter() {
-        evictor.evicted.store(0, Relaxed);
+            evictor.evicted.store(0, Relaxed);
         }
         self.exceeded_since.store(0, Relaxed);
         self.exceeded_micros.store(0, Relaxed);

@@ -7,7 +7,7 @@
 use crate::Dataset;
 use crate::budget::TimeBudget;
 use crate::effects::Effects;
-use keyspace::expire::{ExpireCycle, FieldCycle, ExpireStepStats, StreamCycle};
+use keyspace::expire::{ExpireCycle, ExpireStepStats, FieldCycle, StreamCycle};
 use keyspace::{Db, Entry, SlotGuard};
 use os::data_clock;
 use stats::ExpirySample;
@@ -81,7 +81,11 @@ fn run_while_useful(
         (steps, met, expired) = (steps + 1, met + step.met, expired + step.expired);
         let are_at_most = |percent: usize| expired * 100 <= met * percent;
         if !budget.allows_step() {
-            return if are_at_most(BACKLOG_PERCENT) { CycleStopReason::Done } else { CycleStopReason::Behind };
+            return if are_at_most(BACKLOG_PERCENT) {
+                CycleStopReason::Done
+            } else {
+                CycleStopReason::Behind
+            };
         }
         if step.is_new_lap && met > 0 {
             return CycleStopReason::Done;
@@ -94,7 +98,11 @@ fn run_while_useful(
 }
 
 /// Like [`run_while_useful`], for steps that scan all keys sequentially.
-pub(crate) fn continue_round(budget: &TimeBudget, effort: usize, step: impl FnMut() -> Option<ExpireStepStats>) -> CycleStopReason {
+pub(crate) fn continue_round(
+    budget: &TimeBudget,
+    effort: usize,
+    step: impl FnMut() -> Option<ExpireStepStats>,
+) -> CycleStopReason {
     run_while_useful(budget, effort, |_, met| met >= SAMPLE_KEYS, step)
 }
 

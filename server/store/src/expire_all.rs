@@ -2,7 +2,7 @@
 
 use crate::Dataset;
 use crate::effects::Effects;
-use crate::expire::{DbKey, STEP, ExpireResult};
+use crate::expire::{DbKey, ExpireResult, STEP};
 use keyspace::expire::StreamCycle;
 use keyspace::table::Item;
 use keyspace::{Db, Entry};

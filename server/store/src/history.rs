@@ -3,7 +3,7 @@
 use crate::Dataset;
 use os::{log, random};
 use parking_lot::{Mutex, MutexGuard};
-use protocol::lineage::{Lineage, FileOrigin, Term};
+use protocol::lineage::{FileOrigin, Lineage, Term};
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use threads::ExclusiveProof;

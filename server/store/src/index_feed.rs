@@ -4,7 +4,9 @@
 //! *stale*: only their names are recorded, and their values are read once the queue has room.
 
 use crate::effects::{ChangeKind, Effects};
-use crate::indexes::{BEHIND_BYTES, GARBAGE, GROWTH, LiveIndex, ChargedUser, ScanReason, ScanPosition, stale_mark};
+use crate::indexes::{
+    BEHIND_BYTES, ChargedUser, GARBAGE, GROWTH, LiveIndex, ScanPosition, ScanReason, stale_mark,
+};
 use crate::{Dataset, evict};
 use keyspace::table::Item;
 use keyspace::types::hash::HashValue;
@@ -280,7 +282,8 @@ impl Dataset {
                 let Some((slot, key)) = first(from).filter(|_| bytes < STEP_BYTES) else { break };
                 from = slot.index();
                 let Some(guard) = self.lock_indexed(slot) else { break };
-                bytes += self.queue_key(index, &key, guard.get(&key), now_ms, ChargedUser::default()).unwrap_or(0);
+                bytes +=
+                    self.queue_key(index, &key, guard.get(&key), now_ms, ChargedUser::default()).unwrap_or(0);
             }
         });
         Some(from)
@@ -291,7 +294,13 @@ impl Dataset {
         let Some((_, key)) = expired else { return false };
         self.beside_commands(access, || {
             let slot = self.lock_indexed(Slot::of(&key))?;
-            self.queue_key(index, &key, slot.get(&key), now_ms.max(data_clock::now_ms()), ChargedUser::default());
+            self.queue_key(
+                index,
+                &key,
+                slot.get(&key),
+                now_ms.max(data_clock::now_ms()),
+                ChargedUser::default(),
+            );
             Some(())
         });
         true

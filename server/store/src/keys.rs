@@ -17,7 +17,7 @@ mod uses;
 mod writes;
 
 pub use fields::ChangedFields;
-pub use guards::{SlotGuards, SlotBusy, lock_slot};
+pub use guards::{SlotBusy, SlotGuards, lock_slot};
 pub use hashes::VisibleHash;
 
 use crate::effects::Effects;
@@ -26,7 +26,7 @@ use config::EventClasses;
 use keyspace::object::TypedValue;
 use keyspace::table::Item;
 use keyspace::types::stream::StreamValue;
-use keyspace::{Entry, EntryMut, NewValue, Ref, RefMut, OldValue, SlotGuard, Type};
+use keyspace::{Entry, EntryMut, NewValue, OldValue, Ref, RefMut, SlotGuard, Type};
 use protocol::{ReplyError, Slot};
 use session::reader;
 
@@ -133,7 +133,14 @@ impl<'a> Keys<'a> {
                 self.effects.misses += 1;
                 if rules.notify.contains(EventClasses::KEY_MISS) {
                     let deliveries = &mut self.effects.deliveries;
-                    self.data.notify(rules.notify, EventClasses::KEY_MISS, self.db, "keymiss", key, deliveries);
+                    self.data.notify(
+                        rules.notify,
+                        EventClasses::KEY_MISS,
+                        self.db,
+                        "keymiss",
+                        key,
+                        deliveries,
+                    );
                 }
                 None
             }
@@ -387,7 +394,7 @@ impl<'a> Keys<'a> {
         self.note_write(db, &key);
         let writes = self.effects.writes.iter_mut().rev().take_while(|write| write.key == key);
         for write in writes {
-        write.keeps_access = true;
+            write.keeps_access = true;
         }
         self.slot_in(db, &key).insert_entry(entry);
     }

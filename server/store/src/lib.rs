@@ -47,17 +47,19 @@ mod watch;
 
 pub use at_limit::{MemoryLimitAction, exceeds, import_overshoot_bytes};
 pub use busy::SlowScript;
-pub use commits::{Commits, EVERYTHING, CommitStatus};
+pub use commits::{CommitStatus, Commits, EVERYTHING};
 pub use compression::LoadedItem;
 pub use effects::{Effects, Publication};
 pub use evict::{AccessClock, EvictionPause, is_full};
 pub use expire::ExpireCycles;
 pub use expiry_help::ExpiryHelper;
-pub use history::{StartupFiles, History, Position};
+pub use history::{History, Position, StartupFiles};
 pub use imports::{SlotImports, encode_syncslots};
 pub use index_feed::{IndexAccess, RequiredFields, with_source};
-pub use indexes::{IndexContents, IndexProgress, IndexSet, LiveIndex, WrittenKeys, nanos_charged_to_writers, stale_mark};
-pub use keys::{ChangedFields, SlotGuards, Keys, LookupRules, SlotBusy, VisibleHash, lock_slot};
+pub use indexes::{
+    IndexContents, IndexProgress, IndexSet, LiveIndex, WrittenKeys, nanos_charged_to_writers, stale_mark,
+};
+pub use keys::{ChangedFields, Keys, LookupRules, SlotBusy, SlotGuards, VisibleHash, lock_slot};
 pub use limits::MemoryLimits;
 pub use pubsub::{confirm_subscription, shard_channel_gone};
 pub use removed::{RemovalReason, SlotDeletion};

@@ -70,7 +70,7 @@ impl Dataset {
         // A line feed separates the key from the field.
         if wanted.contains(EventClasses::SUBKEYSPACE_ITEM) && !key.contains(&b'\n') {
             for field in fields {
-            send("subkeyspaceitem", &[key, b"\n", field], &[event]);
+                send("subkeyspaceitem", &[key, b"\n", field], &[event]);
             }
         }
         if wanted.contains(EventClasses::SUBKEYSPACE_EVENT) {

@@ -7,7 +7,7 @@
 use crate::Dataset;
 use crate::budget::TimeBudget;
 use crate::effects::Effects;
-use crate::expire::{CycleStopReason, DbKey, STEP, ExpireResult, continue_round};
+use crate::expire::{CycleStopReason, DbKey, ExpireResult, STEP, continue_round};
 use keyspace::expire::ExpireStepStats;
 use parking_lot::Mutex;
 use protocol::Slot;
@@ -54,7 +54,12 @@ impl LocalExpiries {
 impl Dataset {
     /// Checks the keys after `last`, advancing it for as long as many of them have expired. Like all local writes on a
     /// replica, the deletions are not logged.
-    pub(crate) fn expire_own(&self, last: &mut Option<DbKey>, now_ms: i64, budget: &TimeBudget) -> ExpireResult {
+    pub(crate) fn expire_own(
+        &self,
+        last: &mut Option<DbKey>,
+        now_ms: i64,
+        budget: &TimeBudget,
+    ) -> ExpireResult {
         let mut effects = Effects::default();
         let effort = self.config.settings().active_expire_effort;
         let end = continue_round(budget, effort, || {
@@ -68,20 +73,19 @@ impl Dataset {
             let now_ms = self.batch_clocks.earliest(&self.gate, now_ms);
             let expired =
                 noted.iter().filter(|noted| self.expire_if_due(noted, now_ms, budget, &mut effects)).count();
-            Some(ExpireStepStats { met: noted.len(), expired, is_new_lap: last.is_none(), ..ExpireStepStats::default() })
+            Some(ExpireStepStats {
+                met: noted.len(),
+                expired,
+                is_new_lap: last.is_none(),
+                ..ExpireStepStats::default()
+            })
         });
         ExpireResult { expired_keys: effects.expired, is_behind: end == CycleStopReason::Behind }
     }
 
     /// Removes a tracked key or its fields if they have expired, and stops tracking a key with no expiry left. Returns
     /// whether it did either.
-    fn expire_if_due(
-        &self,
-        noted: &DbKey,
-        now_ms: i64,
-        budget: &TimeBudget,
-        effects: &mut Effects,
-    ) -> bool {
+    fn expire_if_due(&self, noted: &DbKey, now_ms: i64, budget: &TimeBudget, effects: &mut Effects) -> bool {
         let (db, key) = (noted.0, &*noted.1);
         let Some(database) = self.keyspace.db(db) else { return false };
         let mut has_removed = false;

@@ -63,7 +63,11 @@ impl SlotDeletion {
 }
 
 /// See [`ExpiringFields::remove_fields`]. Returns whether no field is left.
-fn remove_fields<'a, T: ExpiringFields>(entry: EntryMut<'a>, key: &'a [u8], names: &mut Vec<Box<[u8]>>) -> bool {
+fn remove_fields<'a, T: ExpiringFields>(
+    entry: EntryMut<'a>,
+    key: &'a [u8],
+    names: &mut Vec<Box<[u8]>>,
+) -> bool {
     entry.into_timed_mut::<T>(key).is_some_and(|mut value| {
         value.remove_fields(names);
         value.is_empty()

@@ -2,7 +2,7 @@
 
 use crate::memory_policy::URGENT_PERCENT;
 use crate::tracking::Invalidations;
-use crate::{MemoryLimitAction, Dataset, evict, headroom};
+use crate::{Dataset, MemoryLimitAction, evict, headroom};
 use config::Settings;
 use os::clock;
 
@@ -34,8 +34,10 @@ fn make_room_near_limit(
         return true;
     }
     let has_room = evict::make_room(data, settings, now_ms, changes);
-    if let Some(ceiling_bytes) =
-        data.limits.ceiling_bytes().filter(|_| MemoryLimitAction::of(data, settings) == MemoryLimitAction::Evict)
+    if let Some(ceiling_bytes) = data
+        .limits
+        .ceiling_bytes()
+        .filter(|_| MemoryLimitAction::of(data, settings) == MemoryLimitAction::Evict)
     {
         let used_bytes = evict_for_ceiling(data, settings, ceiling_bytes, now_ms, changes);
         let limit_bytes = match settings.maxmemory_bytes {

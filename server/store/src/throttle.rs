@@ -36,7 +36,11 @@ impl Throttle {
     const MAX_CONTEST: Duration = Duration::from_millis(100);
 
     pub fn new(io_threads: usize) -> Throttle {
-        Throttle { shares_a_core: *CORES <= io_threads, since: clock::monotonic(), time_slice: Self::MIN_SLICE }
+        Throttle {
+            shares_a_core: *CORES <= io_threads,
+            since: clock::monotonic(),
+            time_slice: Self::MIN_SLICE,
+        }
     }
 
     /// Yields the CPU if the time slice is used up. Returns how long other threads ran.

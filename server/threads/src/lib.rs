@@ -22,7 +22,7 @@ pub use bell::WakeSignal;
 pub use gate::{Exclusive, ExclusiveProof, Gate, ProvesExclusive};
 pub use loading::{LoadState, Loading, SoleAccess};
 pub use mailbox::Mailbox;
-pub use ordered::{OrderedGuard, ComponentMutex};
+pub use ordered::{ComponentMutex, OrderedGuard};
 
 /// The maximum value of `io-threads`.
 pub const MAX_IO_THREADS: usize = 128;

@@ -45,7 +45,11 @@ impl<'a, T> OrderedGuard<'a, T> {
     }
 
     /// Like [`OrderedGuard::new`], but gives up after `timeout`.
-    pub(crate) fn try_for(level: Level, mutex: &'a Mutex<T>, timeout: Duration) -> Option<OrderedGuard<'a, T>> {
+    pub(crate) fn try_for(
+        level: Level,
+        mutex: &'a Mutex<T>,
+        timeout: Duration,
+    ) -> Option<OrderedGuard<'a, T>> {
         before_waiting(level);
         Some(OrderedGuard { guard: mutex.try_lock_for(timeout)?, _held: HeldLock::new(level) })
     }

@@ -91,7 +91,11 @@ impl TrustStore {
             let checked = checked.and_then(|()| check_use(&chain, at, purpose, now));
             checked.map_err(|flaw| refusal(chain[at], flaw))?;
         }
-        if Certificate::have_nested_resources(&chain) { Ok(()) } else { Err(refusal(peer, RejectionReason::Resources)) }
+        if Certificate::have_nested_resources(&chain) {
+            Ok(())
+        } else {
+            Err(refusal(peer, RejectionReason::Resources))
+        }
     }
 
     /// Returns the trusted intermediate CAs between this server's certificate and its root.
@@ -148,10 +152,16 @@ impl TrustStore {
     }
 
     /// Checks the key of a certificate, and its signature unless it is the last one.
-    fn check_signature(&self, certificate: &Certificate, issuer: Option<&Certificate>) -> Result<(), RejectionReason> {
-        let mut strength = certificate.key.as_ref().map_err(|key| RejectionReason::Unsupported(key.clone()))?.strength;
+    fn check_signature(
+        &self,
+        certificate: &Certificate,
+        issuer: Option<&Certificate>,
+    ) -> Result<(), RejectionReason> {
+        let mut strength =
+            certificate.key.as_ref().map_err(|key| RejectionReason::Unsupported(key.clone()))?.strength;
         if let Some(issuer) = issuer {
-            strength = strength.min(certificate.algorithm.clone().map_err(RejectionReason::Unsupported)?.strength());
+            strength =
+                strength.min(certificate.algorithm.clone().map_err(RejectionReason::Unsupported)?.strength());
             if !certificate.is_signed_by(issuer) {
                 return Err(RejectionReason::Signature);
             }
@@ -183,7 +193,11 @@ fn check_use(chain: &[&Certificate], at: usize, purpose: Purpose, now: i64) -> R
     }
     let has_purpose = certificate.allows(purpose) && (!is_of_peer || certificate.allows_handshakes(purpose));
     if !certificate.stored_trust(purpose).unwrap_or(has_purpose) {
-        return Err(if purpose == Purpose::Client { RejectionReason::NotForClients } else { RejectionReason::NotForServers });
+        return Err(if purpose == Purpose::Client {
+            RejectionReason::NotForClients
+        } else {
+            RejectionReason::NotForServers
+        });
     }
     let authorities_below = chain[..at].iter().skip(1).filter(|below| !below.is_self_issued()).count();
     if certificate.path_length().is_some_and(|most| authorities_below > most as usize) {

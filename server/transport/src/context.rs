@@ -177,8 +177,7 @@ impl TlsOptions {
 
     /// Returns change-detection metadata for all configured files. If it changes, the files must be reloaded.
     pub fn file_stamps(&self) -> Vec<Option<FileStamp>> {
-        let TlsOptions { cert_file, key_file, client_cert_file, client_key_file, ca_file, ca_dir, .. } =
-            self;
+        let TlsOptions { cert_file, key_file, client_cert_file, client_key_file, ca_file, ca_dir, .. } = self;
         let files = [
             cert_file,
             key_file,
@@ -281,7 +280,8 @@ impl CommonConfig {
             return Err(TlsError::value("tls-ciphers", &options.ciphers, REASON));
         }
         suites.extend(ciphers);
-        let trusted = Arc::new(TrustStore { certificates, strength: names::least_strength(&options.ciphers) });
+        let trusted =
+            Arc::new(TrustStore { certificates, strength: names::least_strength(&options.ciphers) });
         let groups =
             (!options.groups.is_empty()).then(|| chosen_groups(&options.groups, warnings)).transpose()?;
         Ok(CommonConfig { suites, versions, groups, trusted })

@@ -327,7 +327,9 @@ impl ExchangeBuffers<'_> {
                 self.is_ended = true;
                 Ok(NextStep::Continue)
             }
-            Ok(ConnectionState::WriteTraffic(mut traffic)) => self.encrypt(&mut traffic).map(|()| NextStep::Wait),
+            Ok(ConnectionState::WriteTraffic(mut traffic)) => {
+                self.encrypt(&mut traffic).map(|()| NextStep::Wait)
+            }
             // Early data is never accepted.
             Ok(_) => Ok(NextStep::Wait),
         };

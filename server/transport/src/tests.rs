@@ -15,7 +15,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// A folder with `ca.crt`, `node.crt` and `node.key`, which is deleted at the end.
+/// A directory with `ca.crt`, `node.crt` and `node.key`, which is deleted at the end.
 struct Files(PathBuf);
 
 impl Files {
@@ -314,7 +314,8 @@ fn damaged_handshakes_end_with_an_error() {
 fn damaged_certificates_are_refused() {
     let files = Files::create();
     let read = |name| crate::files::certificates("tls-cert-file", &files.path(name)).expect("a valid file");
-    let (trusted, node) = (TrustStore { certificates: read("ca.crt"), strength: 0 }, read("node.crt").remove(0));
+    let (trusted, node) =
+        (TrustStore { certificates: read("ca.crt"), strength: 0 }, read("node.crt").remove(0));
     let verify = |peer: &Certificate| trusted.verify(peer, &[], Purpose::Client, *node.validity.start());
     assert_eq!(verify(&node), Ok(()));
     for (at, bit) in (0..node.der.len()).flat_map(|at| [(at, 1), (at, 0x10), (at, 0x80)]) {

@@ -134,7 +134,12 @@ pub async fn basic_user(server: &Server, request: &Request) -> Result<Arc<User>,
 
 /// Checks whether a user may run a command, such as `["client", "list"]`. A denial is recorded in the ACL log and the
 /// audit log.
-pub fn check(server: &Server, request: &Request, user: &Arc<User>, command: &[&str]) -> Result<(), AccessError> {
+pub fn check(
+    server: &Server,
+    request: &Request,
+    user: &Arc<User>,
+    command: &[&str],
+) -> Result<(), AccessError> {
     let denied = || AccessError::NoPermission(command.join(" ").to_uppercase());
     let words = words_of(command);
     let argv = words.as_argv();

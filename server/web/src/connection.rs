@@ -89,7 +89,9 @@ impl Connection<'_> {
         let this = &self;
         let service = hyper::service::service_fn(|request| async move {
             this.deadline.renew();
-            Ok::<_, Infallible>(this.answer(request).await.unwrap_or_else(|FinalResponse(response)| *response))
+            Ok::<_, Infallible>(
+                this.answer(request).await.unwrap_or_else(|FinalResponse(response)| *response),
+            )
         });
         let mut http = http1::Builder::new();
         http.timer(TokioTimer::new()).header_read_timeout(READ_TIMEOUT);
@@ -107,7 +109,8 @@ impl Connection<'_> {
         // Yield, so that a client that pipelines requests cannot monopolize the thread.
         tokio::task::yield_now().await;
         let (mut head, body) = request.into_parts();
-        hosts::normalize(&mut head).map_err(|bad| FinalResponse::text(StatusCode::BAD_REQUEST, &bad.to_string()))?;
+        hosts::normalize(&mut head)
+            .map_err(|bad| FinalResponse::text(StatusCode::BAD_REQUEST, &bad.to_string()))?;
         if !is_probe(head.uri.path()) {
             self.wait_for_turn().await?;
         }
@@ -193,6 +196,8 @@ async fn read_body(body: Incoming) -> Result<Bytes, FinalResponse> {
         Ok(Ok(body)) => Ok(body.to_bytes()),
         Ok(Err(error)) if error.is::<LengthLimitError>() => Err(too_large()),
         Ok(Err(_)) => Err(FinalResponse::text(StatusCode::BAD_REQUEST, "The request body is incomplete.")),
-        Err(_) => Err(FinalResponse::text(StatusCode::REQUEST_TIMEOUT, "Timed out waiting for the request body.")),
+        Err(_) => {
+            Err(FinalResponse::text(StatusCode::REQUEST_TIMEOUT, "Timed out waiting for the request body."))
+        }
     }
 }

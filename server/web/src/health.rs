@@ -5,7 +5,7 @@ use cluster::Cluster;
 use commands::{WriteRefusal, check_writes};
 use config::Settings;
 use hyper::StatusCode;
-use node::{StallCause, Server, ServiceLevel, Stall, Stalls};
+use node::{Server, ServiceLevel, Stall, StallCause, Stalls};
 use os::clock;
 use replication::{LinkState, Replication};
 use session::HoldOwner;
@@ -141,7 +141,8 @@ fn check_role_is_kept(server: &Server) -> Result<(), ProbeFailure> {
     }
     // Use a fixed threshold, because stock Sentinels do not tell a server how long they wait before a failover.
     let is_stuck = |stall: &Stall| {
-        server.stalls.service() >= ServiceLevel::Withdrawn && clock::steady_ms() - stall.since_ms >= STUCK_AFTER_MS
+        server.stalls.service() >= ServiceLevel::Withdrawn
+            && clock::steady_ms() - stall.since_ms >= STUCK_AFTER_MS
     };
     server.stalls.check().filter(is_stuck).map_or(Ok(()), |stall| Err(ProbeFailure::Stalled(stall)))
 }

@@ -27,7 +27,7 @@ pub(crate) async fn prometheus(server: &Arc<Server>, request: &Request) -> Resul
 }
 
 /// Answers `/figures`. It shows more than `/metrics`, such as paths, so it always needs a user who may run INFO.
-pub(crate) async fn metrics(server: &Arc<Server>, request: &Request) -> Result<Response, AccessError> {
+pub(crate) async fn as_json(server: &Arc<Server>, request: &Request) -> Result<Response, AccessError> {
     let wants_login = server.settings().http_metrics_login || request.headers.contains_key("authorization");
     let user = match access::anonymous(&server.acl).filter(|_| !wants_login) {
         Some(user) => user,

@@ -44,8 +44,11 @@ pub fn start_if_needed(server: &Arc<Server>) -> io::Result<()> {
 }
 
 async fn accept_forever(server: Arc<Server>) {
-    let shared =
-        Arc::new(Shared { router: Router::new(server.clone()), server, peers: Mutex::new(PeerLimiter::new()) });
+    let shared = Arc::new(Shared {
+        router: Router::new(server.clone()),
+        server,
+        peers: Mutex::new(PeerLimiter::new()),
+    });
     for id in 0.. {
         match shared.server.http_listeners.next().await {
             Ok(HttpEvent::Connection(stream, peer)) => open(&shared, id, stream, peer),

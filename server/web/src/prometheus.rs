@@ -3,7 +3,7 @@
 //! Existing Prometheus crates choose metric names and suffixes themselves, so they cannot reproduce redis_exporter's
 //! names.
 
-use commands::{Metric, Group, PrometheusExposure, MetricKind, Total, Value, View};
+use commands::{Group, Metric, MetricKind, PrometheusExposure, Total, Value, View};
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::fmt::{Display, Write};

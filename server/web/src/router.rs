@@ -30,7 +30,7 @@ impl Router {
             "/primary" => health::primary(server),
             "/replica" => health::replica(server),
             "/metrics" => metrics::prometheus(server, &request).await.unwrap_or_else(|no| no.response()),
-            "/figures" => metrics::metrics(server, &request).await.unwrap_or_else(|no| no.response()),
+            "/figures" => metrics::as_json(server, &request).await.unwrap_or_else(|no| no.response()),
             // Paths of the dashboard, and unknown ones.
             _ => self.dashboard.answer(&request).await,
         }

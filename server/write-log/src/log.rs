@@ -452,7 +452,12 @@ impl WriteLog {
     }
 
     /// Reads up to `max` bytes for the AOF, and moves its cursor. Returns how far the cursor has moved.
-    pub fn read_durable(&self, cursor: &Cursor, max: usize, out: &mut Vec<u8>) -> Result<usize, OffsetUnavailable> {
+    pub fn read_durable(
+        &self,
+        cursor: &Cursor,
+        max: usize,
+        out: &mut Vec<u8>,
+    ) -> Result<usize, OffsetUnavailable> {
         let mut tail = self.merged_tail();
         let from = cursor.get();
         let to = tail.read_parts(from, max, |bytes, audience| {
@@ -511,7 +516,12 @@ impl LogBuffer {
     }
 
     /// Calls `part` for each part of up to `max` bytes after `from`. Returns the offset after them.
-    fn read_parts(&self, from: u64, max: usize, mut part: impl FnMut(&[u8], Audience)) -> Result<u64, OffsetUnavailable> {
+    fn read_parts(
+        &self,
+        from: u64,
+        max: usize,
+        mut part: impl FnMut(&[u8], Audience),
+    ) -> Result<u64, OffsetUnavailable> {
         if !(self.first..=self.end).contains(&from) {
             return Err(OffsetUnavailable);
         }

@@ -2,7 +2,7 @@
 
 use crate::values;
 use balas_tests::mutate::{FOOTER_BYTES, with_footer};
-use persistence::rdb::{Event, ScanMode, ReadOptions, Reader, ScannedRecord, Scanner, has_magic, restore};
+use persistence::rdb::{Event, ReadOptions, Reader, ScanMode, ScannedRecord, Scanner, has_magic, restore};
 
 pub fn check(input: &[u8]) {
     let mut rng = fastrand::Rng::with_seed(input.len() as u64);

@@ -1,6 +1,6 @@
 //! Commands and replies: the result must not depend on how the bytes arrive.
 
-use protocol::request::{self, RequestParser, ParseStep};
+use protocol::request::{self, ParseStep, RequestParser};
 use protocol::{Decoder, Limits, ReplySkipper};
 
 pub fn check(input: &[u8]) {

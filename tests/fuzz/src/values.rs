@@ -6,7 +6,7 @@ use keyspace::types::Limits;
 use keyspace::types::bloom::{BloomValue, FilterFull, Header};
 use keyspace::types::hash::HashValue;
 use keyspace::types::json::JsonValue;
-use keyspace::types::list::{End, ListValue, InsertSide};
+use keyspace::types::list::{End, InsertSide, ListValue};
 use keyspace::types::set::SetValue;
 use keyspace::types::stream::{NewId, StreamId, StreamValue, Trim, TrimTo};
 use keyspace::types::zset::ZSetValue;

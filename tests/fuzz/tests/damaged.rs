@@ -261,7 +261,7 @@ const RECIPES: &str = "
     string-hll-sparse PFADD _ a b c d e f g
 ";
 
-/// Not a test: writes `tests/data/corpus/` with the DUMP of a stock server. Other files in that folder stay.
+/// Not a test: writes `tests/data/corpus/` with the DUMP of a stock server. Other files in that directory stay.
 #[test]
 #[ignore = "writes tests/data/corpus"]
 fn write_the_corpus() {

@@ -15,7 +15,7 @@
 // The files of the write log get their locks from the crate `threads`.
 extern crate self as threads;
 
-// `threads` and `write-log` are links to the server's folders, so that the package of this crate contains the files.
+// `threads` and `write-log` are links to the server's directories, so that the package of this crate contains the files.
 #[path = "threads/bell.rs"]
 pub mod bell;
 #[path = "threads/gate.rs"]

@@ -276,9 +276,7 @@ fn simulate(plan: &Plan, detail: Detail, dir: &Path) {
     kernel.add_process(report::CLIENTS_IP);
     kernel::begin(kernel);
     report::begin(detail);
-    run(plan, dir, |node, dir| {
-        Box::new(SimulatedHost { ip: hosts::ip(node).into(), dir: dir.to_owned() })
-    });
+    run(plan, dir, |node, dir| Box::new(SimulatedHost { ip: hosts::ip(node).into(), dir: dir.to_owned() }));
     // These figures differ if a seed does not give the same order of events twice.
     report::note(&kernel::now(|kernel, _| {
         format!("{} changes of thread\n{}", kernel.switches, kernel.describe_threads())

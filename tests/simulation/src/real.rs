@@ -104,7 +104,7 @@ impl Library {
     }
 }
 
-/// Gives the calling thread, and the threads that it starts, a working folder of their own.
+/// Gives the calling thread, and the threads that it starts, a working directory of their own.
 pub(crate) fn separate_dir() {
     unshare(CloneFlags::CLONE_FS).expect("unshare");
 }

@@ -43,12 +43,8 @@ pub(crate) struct Servers {
 }
 
 impl Servers {
-    /// Creates the hosts and the folders. `new_host` gets the number and the folder of each server.
-    pub(crate) fn new(
-        plan: &Plan,
-        dir: &Path,
-        new_host: impl Fn(usize, &Path) -> Box<dyn Host>,
-    ) -> Servers {
+    /// Creates the hosts and the directories. `new_host` gets the number and the directory of each server.
+    pub(crate) fn new(plan: &Plan, dir: &Path, new_host: impl Fn(usize, &Path) -> Box<dyn Host>) -> Servers {
         let server = |(node, settings): (usize, &Settings)| {
             let dir = dir.join(node.to_string());
             std::fs::create_dir_all(&dir).expect("a folder for temporary files");

@@ -48,11 +48,7 @@ impl Prometheus {
             .args(["--config.file=prometheus.yml", "--storage.tsdb.path=data", "--log.level=error"])
             .arg(format!("--web.listen-address=127.0.0.1:{port}"))
             .current_dir(&dir);
-        Prometheus {
-            _process: Process::start(&mut command).expect("Prometheus starts"),
-            port,
-            _dir: dir,
-        }
+        Prometheus { _process: Process::start(&mut command).expect("Prometheus starts"), port, _dir: dir }
     }
 
     /// Returns the series of an expression; none while Prometheus starts.

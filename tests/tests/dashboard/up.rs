@@ -7,7 +7,7 @@ use balas_tests::server::{Kind, free_ports};
 use std::net::TcpListener;
 use std::process::Command;
 
-/// Stops the cluster in its folder when it is dropped.
+/// Stops the cluster in its directory when it is dropped.
 struct LocalCluster(TempDir);
 
 impl LocalCluster {

@@ -1,4 +1,4 @@
-//! Balas starts in the folder of a stock server, which can come back. `balas check-rdb` tells in advance.
+//! Balas starts in the directory of a stock server, which can come back. `balas check-rdb` tells in advance.
 
 use super::sample::{Contents, NEWER, fill_all, fill_common, fill_timed, run};
 use balas_tests::server::{Kind, Server};
@@ -23,12 +23,11 @@ pub(super) fn rewrite_aof(server: &Server) {
 
 /// Runs `balas check-rdb` or `balas check-aof`. Returns whether it has succeeded, and its output.
 pub(super) fn check(server: &Server, tool: &str, file: &str) -> (bool, String) {
-    let output =
-        Command::new(Kind::Balas.program()).arg(tool).arg(server.dir.join(file)).output().unwrap();
+    let output = Command::new(Kind::Balas.program()).arg(tool).arg(server.dir.join(file)).output().unwrap();
     (output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Starts Balas in the folder of a stopped server, and asserts that it ends with an error. Returns its log.
+/// Starts Balas in the directory of a stopped server, and asserts that it ends with an error. Returns its log.
 pub(super) fn fail_to_start(server: &mut Server) -> String {
     let (kind, before) = (server.kind, server.log().len());
     server.kind = Kind::Balas;

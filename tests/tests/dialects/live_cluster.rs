@@ -76,7 +76,7 @@ fn filled(line: &str, key: &str) -> String {
     line.replace("KEY", key).replace("LATER", LATER)
 }
 
-/// Starts another program in the folder of a replica.
+/// Starts another program in the directory of a replica.
 fn replace(node: &mut Server, kind: Kind) {
     if kind != Kind::Balas {
         node.ok(&[

@@ -291,11 +291,7 @@ fn snapshots_are_sent_to_the_disk_while_they_are_written() {
             server.ask(&[command]);
             let fields = ["aof_rewrite_scheduled", "aof_rewrite_in_progress"];
             wait_until("no rewrite runs", SOON, || fields.iter().all(|field| server.info_number(field) == 0));
-            assert_eq!(
-                fs::read_to_string(server.dir.join("sent")).expect("a file"),
-                expected,
-                "{directive}"
-            );
+            assert_eq!(fs::read_to_string(server.dir.join("sent")).expect("a file"), expected, "{directive}");
         }
     }
 }
@@ -304,7 +300,7 @@ fn snapshots_are_sent_to_the_disk_while_they_are_written() {
 fn writes_are_refused_while_there_is_no_aof_after_a_full_sync() {
     let master = Server::start(Kind::Balas, &["repl-diskless-sync-delay 0"]);
     let mut replica = Server::start(Kind::Balas, &["appendonly yes", "appendfsync always"]);
-    // The new AOF cannot be created, because a folder has its name.
+    // The new AOF cannot be created, because a directory has its name.
     let obstacle = replica.dir.join("appendonlydir/temp-appendonly.aof.incr");
     fs::create_dir(&obstacle).expect("a folder");
     replica.ok(&["REPLICAOF", "127.0.0.1", &master.port.to_string()]);
@@ -387,7 +383,7 @@ fn if_there_is_no_aof_the_rdb_file_is_loaded_and_becomes_its_base() {
         client.ask(&["SET", "restored", "1"]);
         client.ask(&["SAVE"]);
         server.terminate();
-        // An empty folder counts as no AOF.
+        // An empty directory counts as no AOF.
         fs::create_dir(server.dir.join("appendonlydir")).expect("a new folder");
         server.restart_with(AOF);
         assert_eq!(server.ask(&["GET", "restored"]), "1");

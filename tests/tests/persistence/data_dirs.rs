@@ -1,4 +1,4 @@
-//! Data folders that change while the server runs, and details of configuration files.
+//! Data directories that change while the server runs, and details of configuration files.
 
 use balas_tests::dir::TempDir;
 use balas_tests::server::{Kind, Server, both};
@@ -102,7 +102,7 @@ fn the_paths_of_include_are_patterns_as_for_glob() {
     let mut lines: Vec<String> =
         patterns.iter().map(|pattern| format!("include {path}/conf.d/{pattern}")).collect();
     lines.push(format!("include {path}/missing/*.conf"));
-    // Relative paths begin in the folder that `dir` has set before.
+    // Relative paths begin in the directory that `dir` has set before.
     lines.extend([format!("dir {path}"), "include conf.d/c1.conf".to_owned(), "requirepass \"\"".to_owned()]);
     let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
     for kind in both() {

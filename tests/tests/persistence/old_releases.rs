@@ -1,6 +1,6 @@
 //! Folders that earlier builds have written must open whole, and their commands and directives must still exist.
 //!
-//! `tests/old_releases/make` has written the folders. The expected data is what stock Redis has after the same writes.
+//! `tests/old_releases/make` has written the directories. The expected data is what stock Redis has after the same writes.
 
 use balas_tests::cluster::Cluster;
 use balas_tests::dataset::{Dataset, assert_same, cluster_dataset, dataset};
@@ -17,7 +17,7 @@ fn fixtures() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/old_releases")
 }
 
-/// The file or folder with this name of each build that has it. Older builds lack some features.
+/// The file or directory with this name of each build that has it. Older builds lack some features.
 fn of_all_builds(name: &str) -> Vec<PathBuf> {
     let builds = fs::read_dir(fixtures()).expect("the fixtures").map(|entry| entry.expect("an entry").path());
     let found: Vec<PathBuf> = builds.map(|build| build.join(name)).filter(|path| path.exists()).collect();
@@ -42,7 +42,7 @@ fn copy_dir(from: &Path, to: &Path) {
     }
 }
 
-/// Returns a server with a copy of a folder and a free port. It is not started.
+/// Returns a server with a copy of a directory and a free port. It is not started.
 fn server_with(dir: &Path, conf: &str) -> Server {
     let server = Server::new(Kind::Balas, &[]);
     copy_dir(dir, &server.dir);

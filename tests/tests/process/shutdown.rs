@@ -173,8 +173,7 @@ fn shutdown_removes_temporary_files() {
         fill(&server, 100);
         let started = "Background append only file rewriting started";
         assert_eq!(server.ask(&["BGREWRITEAOF"]), started);
-        let is_writing =
-            || !temporary_files(&server.dir).is_empty() || !temporary_files(&dir).is_empty();
+        let is_writing = || !temporary_files(&server.dir).is_empty() || !temporary_files(&dir).is_empty();
         wait_until("a file is being written", SOON, is_writing);
         shut_down(&mut server, &["SHUTDOWN"]);
         assert_eq!([temporary_files(&server.dir), temporary_files(&dir)], [NONE, NONE]);

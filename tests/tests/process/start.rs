@@ -21,7 +21,7 @@ impl End {
     }
 }
 
-/// Runs a server that is expected to end by itself, in this folder.
+/// Runs a server that is expected to end by itself, in this directory.
 fn run(kind: Kind, dir: &TempDir, args: &[&str]) -> End {
     run_command(Command::new(kind.program()).args(args), dir)
 }
@@ -80,13 +80,13 @@ fn two_nodes_cannot_use_the_same_nodes_conf() {
         node.restart();
         let id = node.id();
         let port = free_port().to_string();
-        let dir = TempDir::new();
+        let cwd = TempDir::new();
         let dir = node.dir.display().to_string();
         // Stock Redis loses the lock when it replaces the file.
         let rounds = if first == Kind::Balas { 2 } else { 1 };
         for round in 0..rounds {
             let args = ["--port", &port, "--dir", &dir, "--cluster-enabled", "yes"];
-            let end = run(second, &dir, &args);
+            let end = run(second, &cwd, &args);
             let text = "Sorry, the cluster configuration file nodes.conf is already used by a different \
                 Redis Cluster node.";
             assert_eq!(end.code, Some(1), "round {round}: {}", end.output());
@@ -166,8 +166,7 @@ fn a_failed_start_has_exit_code_1_even_if_the_error_cannot_be_printed() {
             for args in ["--port nonsense", "--dir /nowhere", "--help"] {
                 let dir = TempDir::new();
                 let script = format!("exec -a redis-server \"$0\" {args} {streams}");
-                let end =
-                    run_command(Command::new("bash").arg("-c").arg(script).arg(kind.program()), &dir);
+                let end = run_command(Command::new("bash").arg("-c").arg(script).arg(kind.program()), &dir);
                 assert_eq!(end.code, Some(1), "{kind:?}: {args} {streams}");
             }
         }

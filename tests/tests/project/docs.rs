@@ -1,4 +1,4 @@
-//! The pages in `docs/` and in the top folder must name only files and headings that exist. `tests/recipes` runs
+//! The pages in `docs/` and in the top directory must name only files and headings that exist. `tests/recipes` runs
 //! their commands.
 
 use std::fs;
@@ -12,7 +12,7 @@ pub(super) fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// The pages in a folder and its subfolders.
+/// The pages in a directory and its subfolders.
 pub(super) fn pages_in(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
     let mut pages = Vec::new();
@@ -48,7 +48,7 @@ fn quoted(text: &str) -> impl Iterator<Item = &str> {
     prose(text).flat_map(|line| line.split('`').skip(1).step_by(2))
 }
 
-/// Whether a text is a path in this repository, and not one in the data folder of a server.
+/// Whether a text is a path in this repository, and not one in the data directory of a server.
 fn is_path(word: &str) -> bool {
     const DIRS: &[&str] = &[
         "src",
@@ -70,7 +70,7 @@ fn is_path(word: &str) -> bool {
     !word.contains([' ', '*']) && (named_here || word.contains('/') && word.ends_with(".rs"))
 }
 
-/// Whether a path exists. Pages about a crate may leave out its folder.
+/// Whether a path exists. Pages about a crate may leave out its directory.
 fn exists(word: &str) -> bool {
     ["", "keyspace", "keyspace/src", "persistence", "persistence/src", "cluster-bus"]
         .iter()
@@ -113,7 +113,7 @@ fn the_links_in_the_pages_have_a_target() {
         for link in links(&read(&page)) {
             let (file, heading) = link.split_once('#').unwrap_or((link, ""));
             let target = if file.is_empty() { page.clone() } else { page.with_file_name(file) };
-            // The site cannot show a folder.
+            // The site cannot show a directory.
             let works = target.is_file() && (heading.is_empty() || has_heading(&target, heading));
             if !works {
                 broken.push(format!("{}: {link}", page.display()));

@@ -283,7 +283,7 @@ fn a_replica_that_cannot_save_the_snapshot_waits_before_it_retries() {
     let master_port = master.port.to_string();
     let of_master = ["REPLICAOF", "127.0.0.1", &master_port];
 
-    // The replica cannot create its temporary file, because there is a folder with that name.
+    // The replica cannot create its temporary file, because there is a directory with that name.
     let replica = Server::start(Kind::Balas, &["replicaof 127.0.0.1 1"]);
     let in_the_way = replica.dir.join(format!("temp-repl-{}.rdb", replica.pid()));
     fs::create_dir(&in_the_way).expect("a folder");

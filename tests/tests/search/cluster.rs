@@ -1,6 +1,6 @@
 //! One index for all shards.
 
-use super::{CREATE, metric, found, run};
+use super::{CREATE, found, metric, run};
 use balas_tests::cluster::{Cluster, start_migration};
 use balas_tests::load::Router;
 use balas_tests::server::{Kind, Server};

@@ -1,6 +1,6 @@
 //! The FT commands on one node.
 
-use super::{CREATE, metric, found, run, start};
+use super::{CREATE, found, metric, run, start};
 use balas_tests::resp::Client;
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};

@@ -1,6 +1,6 @@
 //! The order of changes in a cluster, TEMPORARY indexes, and FT.CONFIG.
 
-use super::{CREATE, metric, found, run, start};
+use super::{CREATE, found, metric, run, start};
 use balas_tests::cluster::Cluster;
 use balas_tests::resp::{encode, split_line};
 use balas_tests::server::{Kind, Server};

@@ -1,6 +1,6 @@
 //! The memory of indexes, and `maxmemory`.
 
-use super::{CREATE, metric, found, run, start};
+use super::{CREATE, found, metric, run, start};
 use balas_tests::cluster::Cluster;
 use balas_tests::resp::Client;
 use balas_tests::server::{Kind, Server};

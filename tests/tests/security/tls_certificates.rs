@@ -15,7 +15,7 @@ const P521: &str = "ec -pkeyopt ec_paramgen_curve:P-521";
 const CA: &str = "basicConstraints=critical,CA:TRUE";
 const NO_CA: &str = "basicConstraints=CA:FALSE";
 
-/// A folder with the root `ca`, the certificate `node` of it, and whatever a test adds.
+/// A directory with the root `ca`, the certificate `node` of it, and whatever a test adds.
 struct Pki(TempDir);
 
 impl Pki {

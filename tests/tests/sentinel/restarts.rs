@@ -4,7 +4,7 @@ use balas_tests::sentinel::{Group, MASTER, launch};
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
 
-/// Only an early failover can end a test in time.
+/// Only a fast failover can end a test in time.
 const NEVER_DOWN: &str = "down-after-milliseconds 3600000";
 
 /// Starts a master with a key, a replica and three Sentinels.

@@ -228,7 +228,7 @@ fn invalid_and_unwritable_files_are_refused() {
         let log = server.log();
         assert!(log.contains(reason) && log.contains("at line "), "{log}");
     }
-    // A folder cannot be written like a file.
+    // A directory cannot be written like a file.
     let mut server = Server::new(Kind::Balas, &[]);
     let path = server.dir.join("redis.conf");
     std::fs::remove_file(&path).expect("it exists");

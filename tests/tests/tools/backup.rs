@@ -100,11 +100,8 @@ fn a_backup_under_writes_is_of_one_moment_and_fits_other_clusters() {
             }
         });
         for (number, options) in ["", " --from-masters"].repeat(3).into_iter().enumerate() {
-            let line = format!(
-                "backup {} {}{options}",
-                cluster.nodes[4].address(),
-                dir.file(&number.to_string())
-            );
+            let line =
+                format!("backup {} {}{options}", cluster.nodes[4].address(), dir.file(&number.to_string()));
             assert_output(balas(&line), 0, "The snapshot is consistent across shards");
         }
     });
@@ -135,8 +132,7 @@ fn a_backup_under_writes_is_of_one_moment_and_fits_other_clusters() {
 #[test]
 fn a_killed_backup_leaves_nothing_behind_and_a_failed_node_is_replaced() {
     let (mut cluster, dir) = (Cluster::of_six(&[]), TempDir::new());
-    let (expected, seed, directory) =
-        (fill_cluster(&cluster, 12), cluster.nodes[0].address(), dir.file("b"));
+    let (expected, seed, directory) = (fill_cluster(&cluster, 12), cluster.nodes[0].address(), dir.file("b"));
     let line = format!("backup {seed} {directory}");
     let start_slowly = |cluster: &Cluster| {
         let slow = [&cluster.nodes[1], &cluster.nodes[4]];
@@ -239,11 +235,7 @@ fn stock_clusters_and_sentinel_groups_are_saved() {
     let group = Group::start(&[Kind::Stock; 2], &[Kind::Balas], &[]);
     let sentinel = group.sentinels[0].address();
     assert_output(balas(&format!("restore {} {sentinel}", dir.file("serial"))), 0, "is complete");
-    assert_output(
-        balas(&format!("backup {sentinel} {}", dir.file("group"))),
-        0,
-        &group.servers[1].address(),
-    );
+    assert_output(balas(&format!("backup {sentinel} {}", dir.file("group"))), 0, &group.servers[1].address());
     assert_same("the group", &expected, &restored(&dir.file("group")));
 
     // The backup of one shard replaces only its own slots.

@@ -41,8 +41,7 @@ impl Store {
         if missing::find(&peers().join("seaweedfs/bin/weed")).is_none() {
             missing::skip("SeaweedFS");
         }
-        let (dir, port, tls_port, authority) =
-            (TempDir::new(), free_ports(8), free_port(), Authority::new());
+        let (dir, port, tls_port, authority) = (TempDir::new(), free_ports(8), free_port(), Authority::new());
         authority.issue_for("store", &["127.0.0.1"]);
         let mut server = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/s3-server"));
         server.env("BALAS_PEERS", peers().canonicalize().unwrap()).current_dir(&dir).args([
@@ -55,11 +54,7 @@ impl Store {
         let mut store = Store { process, port, tls_port, authority, dir };
         // Its parts find each other with growing pauses.
         wait_until("the bucket exists", 10 * SOON, || {
-            assert!(
-                store.process.status().is_none(),
-                "{:?}",
-                std::fs::read_to_string(store.dir.join("log"))
-            );
+            assert!(store.process.status().is_none(), "{:?}", std::fs::read_to_string(store.dir.join("log")));
             store.file("PUT", "ready", "yes") == 201
         });
         wait_until("S3 answers", 10 * SOON, || store.run("backup --list s3://backups").0 == Some(0));

@@ -71,14 +71,9 @@ fn a_scan_that_is_refused_anything_saves_nothing() {
 
 #[test]
 fn the_gzipped_files_of_a_cluster_are_restored_and_compared() {
-    let (cluster, dir, target) =
-        (formed(Kind::Balas, 2), TempDir::new(), Server::start(Kind::Balas, &[]));
+    let (cluster, dir, target) = (formed(Kind::Balas, 2), TempDir::new(), Server::start(Kind::Balas, &[]));
     let (expected, to) = (fill_cluster(&cluster, 4), target.address());
-    assert_output(
-        balas(&format!("backup {} {} --scan", cluster.nodes[1].address(), dir.display())),
-        0,
-        MARK,
-    );
+    assert_output(balas(&format!("backup {} {} --scan", cluster.nodes[1].address(), dir.display())), 0, MARK);
     std::fs::remove_file(dir.join("manifest.json")).unwrap();
     let files = ["shard-1.rdb", "shard-2.rdb"].map(|name| dir.file(name));
     assert!(Command::new("gzip").args(&files).status().unwrap().success());

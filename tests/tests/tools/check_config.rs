@@ -21,16 +21,13 @@ fn run(server: &Server, args: &str) -> (Option<i32>, String) {
     text(command.args(args.split_whitespace()).current_dir(&server.dir).output().unwrap())
 }
 
-/// Returns the inode, the time of the last change and the contents of everything in a folder.
+/// Returns the inode, the time of the last change and the contents of everything in a directory.
 fn files_in(dir: &Path) -> BTreeMap<PathBuf, (u64, i64, i64, Vec<u8>)> {
     let found = dir.metadata().unwrap();
     let contents = fs::read(dir).unwrap_or_default();
     let mut files =
         BTreeMap::from([(dir.into(), (found.ino(), found.ctime(), found.ctime_nsec(), contents))]);
-    fs::read_dir(dir)
-        .into_iter()
-        .flatten()
-        .for_each(|entry| files.extend(files_in(&entry.unwrap().path())));
+    fs::read_dir(dir).into_iter().flatten().for_each(|entry| files.extend(files_in(&entry.unwrap().path())));
     files
 }
 

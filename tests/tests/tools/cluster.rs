@@ -14,7 +14,7 @@ fn balas(dir: &TempDir, args: &[&str]) -> (Option<i32>, String) {
     text(command.output().expect("balas runs"))
 }
 
-/// Stops the cluster in its folder when it is dropped.
+/// Stops the cluster in its directory when it is dropped.
 struct LocalCluster(TempDir);
 
 impl Drop for LocalCluster {

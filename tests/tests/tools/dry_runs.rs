@@ -53,7 +53,7 @@ pub(super) fn state(port: u16) -> Vec<String> {
         .collect()
 }
 
-/// Runs the examples in a folder, and stops what `up` has started there when it is dropped.
+/// Runs the examples in a directory, and stops what `up` has started there when it is dropped.
 struct Examples {
     dir: TempDir,
     ports: Vec<u16>,

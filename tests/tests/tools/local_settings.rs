@@ -160,10 +160,7 @@ fn down_stops_nodes_whose_folder_is_deleted_and_removes_only_their_files() {
     assert_output(project.run(&format!("{up} --tls")), 0, "0-16383");
     project.write("balas-cluster/mine", "");
     assert_output(project.run("cluster down --remove"), 0, "Stopped 1");
-    assert_eq!(
-        dir.read_dir().unwrap().map(|entry| entry.unwrap().file_name()).collect::<Vec<_>>(),
-        ["mine"]
-    );
+    assert_eq!(dir.read_dir().unwrap().map(|entry| entry.unwrap().file_name()).collect::<Vec<_>>(), ["mine"]);
 }
 
 #[test]

@@ -105,8 +105,7 @@ fn fix_finishes_a_migration_and_keeps_what_clients_see() {
 #[test]
 fn import_and_backup_keep_binary_keys() {
     let (cluster, _) = create(Kind::Balas, 3, 3, 0);
-    let (seed, source, dir) =
-        (cluster.nodes[0].address(), Server::start(Kind::Balas, &[]), TempDir::new());
+    let (seed, source, dir) = (cluster.nodes[0].address(), Server::start(Kind::Balas, &[]), TempDir::new());
     let key = format!("{SLOT_0}a\0b");
     source.ok(&["SET", &key, "imported"]);
     assert_output(
@@ -115,16 +114,8 @@ fn import_and_backup_keep_binary_keys() {
         ": OK",
     );
     assert_eq!(cluster.nodes[0].call(&["GET", &key]).bytes(), Some(&b"imported"[..]));
-    assert_output(
-        balas(&format!("cli --cluster backup {seed} {}", dir.file("absent"))),
-        1,
-        "[ERR] Failed",
-    );
-    assert_output(
-        balas(&format!("cli --cluster backup {seed} {}", dir.file(""))),
-        0,
-        "[OK] Backup created",
-    );
+    assert_output(balas(&format!("cli --cluster backup {seed} {}", dir.file("absent"))), 1, "[ERR] Failed");
+    assert_output(balas(&format!("cli --cluster backup {seed} {}", dir.file(""))), 0, "[OK] Backup created");
     let name = format!("redis-node-127.0.0.1-{}-{}.rdb", cluster.nodes[0].port, cluster.nodes[0].id());
     let rdb = std::fs::read(dir.file(&name)).unwrap();
     assert!(rdb.starts_with(b"REDIS") && rdb.windows(key.len()).any(|bytes| bytes == key.as_bytes()));

@@ -69,7 +69,7 @@ fn refused_writes_are_a_problem_with_their_cause() {
         node.ok(&["SET", "kept", "x"]);
         configure(node, settings);
         if code == "MISCONF" {
-            // Nothing can be renamed to the name of a folder.
+            // Nothing can be renamed to the name of a directory.
             std::fs::create_dir_all(node.dir.join("dump.rdb/in-the-way")).unwrap();
             node.call(&["BGSAVE"]);
             wait_until("the save has failed", SOON, || node.info("rdb_last_bgsave_status") == "err");

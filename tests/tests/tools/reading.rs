@@ -265,11 +265,7 @@ fn evictions_during_the_run_are_reported() {
     };
     let server = Server::start(Kind::Stock, &["maxmemory-policy allkeys-random"]);
     let (service, dir) = (ServiceLevel::start(&server, evicts), TempDir::new());
-    assert_output(
-        balas(&format!("backup {} {} --scan", service.address, dir.display())),
-        0,
-        "evicted 1 key",
-    );
+    assert_output(balas(&format!("backup {} {} --scan", service.address, dir.display())), 0, "evicted 1 key");
     assert_output(balas(&format!("diff {} {}", service.address, dir.display())), 0, "evicted 1 key");
 }
 

@@ -233,8 +233,7 @@ fn an_interrupted_restore_continues_unless_a_master_has_lost_its_keys() {
 
 #[test]
 fn a_restore_is_not_complete_while_a_failover_would_undo_it() {
-    let (cluster, dir) =
-        (Cluster::start(&[Kind::Balas; 2], &["repl-diskless-sync-delay 0"]), TempDir::new());
+    let (cluster, dir) = (Cluster::start(&[Kind::Balas; 2], &["repl-diskless-sync-delay 0"]), TempDir::new());
     cluster.form(1);
     let [master, replica] = &cluster.nodes[..] else { unreachable!() };
     master.ok(&["SET", "a", "saved"]);

@@ -235,8 +235,7 @@ fn a_node_that_is_reset_forgets_its_restore() {
 
 #[test]
 fn a_note_that_only_a_replica_has_stops_no_backup_and_can_be_abandoned() {
-    let ([master, replica], dir) =
-        ([(); 2].map(|()| Server::start(Kind::Balas, &QUICK)), TempDir::new());
+    let ([master, replica], dir) = ([(); 2].map(|()| Server::start(Kind::Balas, &QUICK)), TempDir::new());
     run_all(&replica, &[&format!("REPLICAOF 127.0.0.1 {}", master.port), "CONFIG SET replica-read-only no"]);
     replica.wait_until_in_sync(&master);
     drop(begin(&replica));

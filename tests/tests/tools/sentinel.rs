@@ -9,7 +9,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// The folder in which the commands run. When it is dropped, `down` stops what `up` has started there.
+/// The directory in which the commands run. When it is dropped, `down` stops what `up` has started there.
 struct Dir {
     path: TempDir,
     /// The program of the Sentinels.
@@ -17,7 +17,7 @@ struct Dir {
 }
 
 impl Dir {
-    /// Creates a folder for Sentinels of this kind.
+    /// Creates a directory for Sentinels of this kind.
     fn new(kind: Kind) -> Dir {
         let path = TempDir::new();
         // Both programs are a Sentinel if this is their name.

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
-/// The folder and the ports of one test. When it is dropped, the nodes are stopped and the folder is removed.
+/// The directory and the ports of one test. When it is dropped, the nodes are stopped and the directory is removed.
 struct TestEnv {
     dir: TempDir,
     /// The program of the nodes.

@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 
 const SYNC: &str = "replication-mode sync";
 
-/// Runs `balas …` in a folder, and stops the cluster of that folder when it is dropped.
+/// Runs `balas …` in a directory, and stops the cluster of that directory when it is dropped.
 struct Tools(TempDir);
 
 impl Tools {

@@ -13,12 +13,12 @@ pub(crate) mod top;
 
 use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
-use client::{ConnectionSettings, Address};
+use client::{Address, ConnectionSettings};
 use common::approval::ConfirmOptions;
 use std::path::PathBuf;
 
-pub(crate) use common::connection::{self, Login, SeedLocation, Seed, SentinelLogin};
-pub(crate) use local::{DEFAULT_DIR, FailoverTest, DownArgs, Run, Up};
+pub(crate) use common::connection::{self, Login, Seed, SeedLocation, SentinelLogin};
+pub(crate) use local::{DEFAULT_DIR, DownArgs, FailoverTest, Run, Up};
 pub(crate) use sentinel::{
     SentinelCommand, SentinelFailover, SentinelFailoverTest, SentinelRecover, SentinelSeed,
 };

@@ -1,7 +1,7 @@
 //! The `--data-from` code shared by `cluster recover` and `sentinel recover`.
 
 use client::{Address, Info};
-use common::approval::{Approval, ConfirmOptions, AffectedData, Keys, Loss, LossPermit, Plan};
+use common::approval::{AffectedData, Approval, ConfirmOptions, Keys, Loss, LossPermit, Plan};
 use common::print_line;
 use survey::Error;
 use survey::table::{Align, Table, plural};
@@ -43,7 +43,11 @@ pub(crate) fn approve(
                 "is replaced when it returns".to_owned(),
             ],
         });
-        plan.losses.push(Loss::deletion(other, AffectedData::Keys(Keys::all()), info.as_ref().map(Info::keys)));
+        plan.losses.push(Loss::deletion(
+            other,
+            AffectedData::Keys(Keys::all()),
+            info.as_ref().map(Info::keys),
+        ));
     }
     print_line!("{table}");
     if !others.is_empty() {

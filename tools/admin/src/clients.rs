@@ -35,8 +35,7 @@ fn run(
     if line.asks_for_help {
         return program::print_help(command);
     }
-    let Ok((dir, first)) =
-        local_target(&line, command).inspect_err(|error| print_error!("balas: {error}"))
+    let Ok((dir, first)) = local_target(&line, command).inspect_err(|error| print_error!("balas: {error}"))
     else {
         return ExitCode::FAILURE;
     };

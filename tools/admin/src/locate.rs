@@ -10,8 +10,10 @@
 
 use crate::args::local::DEFAULT_SENTINEL_DIR;
 use crate::args::resize::ResizeCommand;
-use crate::args::{ClusterCommand, Command, DEFAULT_DIR, Login, SeedLocation, Seed, SentinelCommand, SentinelSeed};
-use client::{ConnectionSettings, Address, Auth};
+use crate::args::{
+    ClusterCommand, Command, DEFAULT_DIR, Login, Seed, SeedLocation, SentinelCommand, SentinelSeed,
+};
+use client::{Address, Auth, ConnectionSettings};
 use common::connection::{environment_has_address, member_address};
 use common::print_error;
 use local::dir::{Deployment, DeploymentDir, NodeDir, Role};
@@ -41,17 +43,22 @@ pub(crate) fn first_node(mut command: Command) -> Result<Command, Error> {
         Command::Cluster(command) => of_cluster_command(command)?,
         Command::Sentinel(SentinelCommand::Status(args)) => sentinel(&mut args.seed, CommandEffect::Reads)?,
         Command::Sentinel(SentinelCommand::Check(args)) => sentinel(&mut args.seed, CommandEffect::Confirms)?,
-        Command::Sentinel(SentinelCommand::Failover(args)) => sentinel(&mut args.seed, CommandEffect::Writes)?,
+        Command::Sentinel(SentinelCommand::Failover(args)) => {
+            sentinel(&mut args.seed, CommandEffect::Writes)?
+        }
         Command::Sentinel(SentinelCommand::Recover(args)) => sentinel(&mut args.seed, CommandEffect::Writes)?,
         Command::Sentinel(SentinelCommand::FailoverTest(args)) => {
             sentinel(&mut args.failover.seed, CommandEffect::Writes)?
         }
         Command::Memory(args) => {
             let place = SeedLocation::instead_of(&args.sources, args.place.clone())?;
-            args.node =
-                place.map(|place| any_node(&place, &mut args.login.servers, CommandEffect::Reads)).transpose()?;
+            args.node = place
+                .map(|place| any_node(&place, &mut args.login.servers, CommandEffect::Reads))
+                .transpose()?;
         }
-        Command::Top(args) => args.node = any_node(&args.place, &mut args.login.servers, CommandEffect::Reads)?,
+        Command::Top(args) => {
+            args.node = any_node(&args.place, &mut args.login.servers, CommandEffect::Reads)?
+        }
         Command::Change(command) => {
             let target = command.target();
             target.node = any_node(&target.place, &mut target.login.servers, CommandEffect::Writes)?;
@@ -209,18 +216,23 @@ fn at_address(place: &SeedLocation, login: &mut Login) -> Result<Address, Error>
 }
 
 /// Chooses between the default port and the default directories.
-fn by_default(dirs: &[&'static str], port: u16, login: &mut Login, effect: CommandEffect) -> Result<Address, Error> {
+fn by_default(
+    dirs: &[&'static str],
+    port: u16,
+    login: &mut Login,
+    effect: CommandEffect,
+) -> Result<Address, Error> {
     let dirs = running(dirs);
     let is_at_port = |node: &NodeDir| node.port == port && process::pid_of(node).is_some();
     if let Some((_, dir)) = dirs.iter().find(|(_, dir)| dir.nodes.iter().any(is_at_port)) {
         if effect != CommandEffect::Writes && ConnectionSettings::password_of_environment().is_none() {
             in_dir(dir, login)?;
         }
-    } else if let [(dir, dir)] = &dirs[..]
+    } else if let [(path, dir)] = &dirs[..]
         && effect == CommandEffect::Reads
         && is_unused(port)
     {
-        announce(dir);
+        announce(path);
         return in_dir(dir, login);
     } else {
         mention(&dirs, port);
@@ -246,7 +258,7 @@ fn announce(dir: &str) {
     print_error!("Using the nodes in {dir}.");
 }
 
-/// Returns the folders in which a node runs.
+/// Returns the directories in which a node runs.
 fn running(dirs: &[&'static str]) -> Vec<(&'static str, DeploymentDir)> {
     let dirs = dirs.iter().filter_map(|dir| Some((*dir, open_any(Path::new(dir)).ok()?)));
     dirs.filter(|(_, dir)| dir.nodes.iter().any(|node| process::pid_of(node).is_some())).collect()
@@ -259,8 +271,7 @@ fn is_unused(port: u16) -> bool {
 }
 
 pub(crate) fn open_any(dir: &Path) -> Result<DeploymentDir, Error> {
-    DeploymentDir::open(dir, Deployment::Sentinel)
-        .or_else(|_| DeploymentDir::open(dir, Deployment::Cluster))
+    DeploymentDir::open(dir, Deployment::Sentinel).or_else(|_| DeploymentDir::open(dir, Deployment::Cluster))
 }
 
 /// Returns the seed node of a local deployment, and uses its credentials as the defaults in `login`.

@@ -2,7 +2,7 @@
 
 use crate::gzip;
 use crate::lease::{Lease, Stage};
-use crate::manifest::{self, ManifestFile, Manifest, SCANNED};
+use crate::manifest::{self, Manifest, ManifestFile, SCANNED};
 use crate::storage::{Location, OpenFile, Section, if_found};
 use client::{Address, printable};
 use common::progress::counted;
@@ -10,7 +10,7 @@ use persistence::gzip::skip_padding;
 use persistence::rdb::{LargeValueInfo, ScanMode};
 use protocol::SLOT_COUNT;
 use protocol::slot_set::SlotSet;
-use records::{DatabaseMap, ReadSummary, ReadError, Record};
+use records::{DatabaseMap, ReadError, ReadSummary, Record};
 use std::collections::VecDeque;
 use std::io::{self, BufReader, Read};
 use std::ops::Range;
@@ -167,7 +167,12 @@ impl RdbFile {
         })
     }
 
-    fn listed_in(self, backup: &Location, manifest: &Manifest, listed: &ManifestFile) -> Result<RdbFile, Error> {
+    fn listed_in(
+        self,
+        backup: &Location,
+        manifest: &Manifest,
+        listed: &ManifestFile,
+    ) -> Result<RdbFile, Error> {
         if listed.bytes != self.bytes {
             return Err(
                 self.fault(format!("it has {} bytes, but the manifest says {}", self.bytes, listed.bytes))

@@ -10,7 +10,7 @@ use keyspace::Type;
 use keyspace::compression::DictionaryContent;
 use keyspace::types::{LARGE_BYTES, allocated};
 use persistence::index_catalog::{self, Catalog};
-use persistence::rdb::{ValueBody, Checksum, Footprint, LargeValueInfo, RawEncoding, library};
+use persistence::rdb::{Checksum, Footprint, LargeValueInfo, RawEncoding, ValueBody, library};
 use protocol::SLOT_COUNT;
 use protocol::slot_set::SlotSet;
 use records::{Key, ReadError, Record, Selection};

@@ -57,7 +57,7 @@ impl Layout {
             node.address = client.address().clone();
         }
         if let Some(known) = &auth.known_nodes {
-        known.expect(&view);
+            known.expect(&view);
         }
         let masters = view.nodes.iter().filter(|node| !node.slots.is_empty());
         let mut shards: Vec<Shard> =
@@ -100,7 +100,11 @@ impl Deployment {
             )));
         }
         Ok(Deployment {
-            seed: if kind == Kind::Cluster { Client::resolve_seed(seed, &logins.servers)? } else { seed.clone() },
+            seed: if kind == Kind::Cluster {
+                Client::resolve_seed(seed, &logins.servers)?
+            } else {
+                seed.clone()
+            },
             kind,
             logins,
             master_name,

@@ -1,8 +1,8 @@
 //! Protects a backup from pruning during a restore, with an empty `in-use-TARGET-UNTIL` file next to the manifest.
 
 use crate::manifest::{self, hex};
-use crate::timeout::unix_ms;
 use crate::storage::Location;
+use crate::timeout::unix_ms;
 use client::Address;
 use common::print_error;
 use sha2::{Digest, Sha256};

@@ -117,8 +117,9 @@ impl Manifest {
     /// If `file` duplicates another file's shard, returns that other file. The duplicate is the one with fewer keys in
     /// its own slots. Older releases could write such backups through a load balancer.
     pub fn original_of(&self, file: &ManifestFile) -> Option<&ManifestFile> {
-        let is_of_same_shard =
-            |other: &ManifestFile| !file.replication_id.is_empty() && other.replication_id == file.replication_id;
+        let is_of_same_shard = |other: &ManifestFile| {
+            !file.replication_id.is_empty() && other.replication_id == file.replication_id
+        };
         self.files
             .iter()
             .find(|other| other.name != file.name && is_of_same_shard(other) && other.keys >= file.keys)

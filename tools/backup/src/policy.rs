@@ -8,7 +8,7 @@
 
 use crate::args::Retention;
 use crate::lease;
-use crate::manifest::{ManifestFile, Manifest};
+use crate::manifest::{Manifest, ManifestFile};
 use crate::storage::Location;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -109,8 +109,9 @@ fn is_halved((old_keys, old_bytes): Size, (keys, bytes): Size) -> bool {
 
 /// Whether two backups have a replication ID in common or, if they are `of_one_machine`, an address.
 fn are_related(a: &Manifest, b: &Manifest, of_one_machine: bool) -> bool {
-    let is_same =
-        |a: &ManifestFile, b: &ManifestFile| a.replication_id == b.replication_id || of_one_machine && a.node == b.node;
+    let is_same = |a: &ManifestFile, b: &ManifestFile| {
+        a.replication_id == b.replication_id || of_one_machine && a.node == b.node
+    };
     of_one_machine && a.source == b.source && a.master == b.master
         || a.files.iter().any(|a| b.files.iter().any(|b| is_same(a, b)))
 }

@@ -1,9 +1,9 @@
 //! Deletes old backups, and releases those that are held.
 
 use crate::args::Retention;
-use crate::timeout::{self, unix_ms};
 use crate::policy::{ACCEPTED, Entry, HELD, Series};
 use crate::storage::if_found;
+use crate::timeout::{self, unix_ms};
 use crate::{lease, manifest, series};
 use client::printable;
 use common::approval::ConfirmOptions;

@@ -37,7 +37,12 @@ pub(crate) type Listing<T> = Result<Result<T, Error>, Error>;
 
 impl Node {
     /// `wait_s` is the time that DUMP may take for a large value.
-    pub(crate) fn open(shard: &Shard, auth: &Auth, pace: &Arc<RateLimiter>, wait_s: u32) -> Result<Node, Error> {
+    pub(crate) fn open(
+        shard: &Shard,
+        auth: &Auth,
+        pace: &Arc<RateLimiter>,
+        wait_s: u32,
+    ) -> Result<Node, Error> {
         let mut auth = auth.clone();
         auth.socket.timeouts.io = auth.socket.timeouts.io.max(Some(Duration::from_secs(wait_s.into())));
         let (reader, info) = KeyReader::new(Client::open(&shard.master, &auth)?, pace.clone())?;

@@ -2,9 +2,9 @@
 
 use crate::archive::Archive;
 use crate::manifest::{self, Manifest};
-use crate::timeout::{self, unix_ms};
 use crate::policy::{self, Entry, Series};
 use crate::storage::{Listing, Location, UNFINISHED, if_found};
+use crate::timeout::{self, unix_ms};
 use client::printable;
 use common::parallel::in_parallel;
 use common::progress::counted;
@@ -191,7 +191,7 @@ fn announce(entry: &Entry) -> Location {
     let which = if entry.is_held { "latest good" } else { "latest" };
     print_error!("The {which} backup is {}.", printable(entry.location.path.display().to_string()));
     if let Some(remark) = remark(entry) {
-    print_error!("{remark}");
+        print_error!("{remark}");
     }
     entry.location.clone()
 }

@@ -165,7 +165,11 @@ impl<'a> Connection<'a> {
             State::Ready | State::Retired => None,
             State::Waiting { batch, sent_at, answered_at } => {
                 let latency_us = answered_at.unwrap_or(sent_at).duration_since(sent_at).as_micros() as u64;
-                Some(ReadyReason::Answered(BatchResult { batch, latency_us, refusal: self.replies.take_refusal() }))
+                Some(ReadyReason::Answered(BatchResult {
+                    batch,
+                    latency_us,
+                    refusal: self.replies.take_refusal(),
+                }))
             }
         }
     }

@@ -97,7 +97,10 @@ impl Load {
     }
 
     pub(crate) fn tally(&self) -> RequestTotals {
-        RequestTotals { requests: self.finished.load(Relaxed), latency_sum_us: self.latency_sum_us.load(Relaxed) }
+        RequestTotals {
+            requests: self.finished.load(Relaxed),
+            latency_sum_us: self.latency_sum_us.load(Relaxed),
+        }
     }
 }
 

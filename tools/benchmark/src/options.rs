@@ -5,7 +5,7 @@
 
 use crate::error::Error;
 use crate::latency::MAX_PRECISION;
-use client::{ConnectionSettings, Address, Auth, Endpoint, Timeouts, UriError};
+use client::{Address, Auth, ConnectionSettings, Endpoint, Timeouts, UriError};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;

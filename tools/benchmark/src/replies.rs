@@ -1,6 +1,6 @@
 //! Counts a connection's replies, ignoring their contents except for errors.
 
-use protocol::{InvalidReply, SkippedReply, ReplySkipper};
+use protocol::{InvalidReply, ReplySkipper, SkippedReply};
 
 /// The errors with which a cluster refuses a request that can succeed later, or at another node.
 const RETRIED_ERRORS: [&[u8]; 4] = [b"MOVED ", b"ASK ", b"TRYAGAIN ", b"CLUSTERDOWN "];
@@ -98,7 +98,10 @@ mod tests {
                 replies.feed(piece).unwrap();
             }
             assert!(replies.are_complete());
-            assert_eq!(replies.take_refusal(), Some(RefusedRequests { requests: 2, text: "ASK 2 b:2".into() }));
+            assert_eq!(
+                replies.take_refusal(),
+                Some(RefusedRequests { requests: 2, text: "ASK 2 b:2".into() })
+            );
         }
     }
 

@@ -1,6 +1,6 @@
 //! Formats results like `redis-benchmark`.
 
-use crate::latency::{Latencies, DistributionRow};
+use crate::latency::{DistributionRow, Latencies};
 use crate::load::RequestTotals;
 use crate::options::{Format, Options};
 use crate::topology::Master;

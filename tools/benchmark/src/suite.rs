@@ -54,7 +54,11 @@ const fn test(
 const LRANGE_NAMES: &[&str] = &["lrange", "lrange_100", "lrange_300", "lrange_500", "lrange_600"];
 
 const BUILT_IN: &[BuiltInTest] = &[
-    BuiltInTest { title: "PING_INLINE", names: &["ping", "ping_inline"], request: Request::Inline("PING\r\n") },
+    BuiltInTest {
+        title: "PING_INLINE",
+        names: &["ping", "ping_inline"],
+        request: Request::Inline("PING\r\n"),
+    },
     test("PING_MBULK", &["ping", "ping_mbulk"], "PING", ""),
     test("SET", &["set"], "SET", "key:{tag}:__rand_int__ <value>"),
     test("GET", &["get"], "GET", "key:{tag}:__rand_int__"),

@@ -147,7 +147,11 @@ mod tests {
         let slots = [0, 1, 5].map(|number| Slot::new(number).unwrap()).to_vec();
         let expected = vec![
             ListedMaster { id: "a".into(), endpoint: from.clone(), slots },
-            ListedMaster { id: r"b\x1b".into(), endpoint: Endpoint::Tcp(Address::new("::1", 7001)), slots: vec![] },
+            ListedMaster {
+                id: r"b\x1b".into(),
+                endpoint: Endpoint::Tcp(Address::new("::1", 7001)),
+                slots: vec![],
+            },
         ];
         assert_eq!(parse_masters(text, &from), Some(expected));
         for slots in ["16384", "x", "0-16383 0"] {

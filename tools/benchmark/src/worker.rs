@@ -65,7 +65,11 @@ pub(crate) struct Worker<'a> {
 }
 
 impl<'a> Worker<'a> {
-    pub(crate) fn new(load: &'a Load, topology: &'a Topology, share: ClientShare) -> Result<Worker<'a>, Error> {
+    pub(crate) fn new(
+        load: &'a Load,
+        topology: &'a Topology,
+        share: ClientShare,
+    ) -> Result<Worker<'a>, Error> {
         Ok(Worker {
             load,
             topology,

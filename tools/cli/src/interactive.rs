@@ -90,7 +90,9 @@ impl<'a, 'b> Repl<'a, 'b> {
             [] => {}
             [name, ..] if is_any(name, &["quit", "exit"]) => return Ok(Some(ExitReason::Quit)),
             [name, ..] if name.starts_with(b":") => self.set_preference(&words, "")?,
-            [name, ..] if is_any(name, &["restart"]) && self.can_restart => return Ok(Some(ExitReason::Restart)),
+            [name, ..] if is_any(name, &["restart"]) && self.can_restart => {
+                return Ok(Some(ExitReason::Restart));
+            }
             [name, ..] if is_any(name, &["restart"]) => {
                 self.session.console.println("Use 'restart' only in Lua debugging mode.")?
             }

@@ -202,7 +202,7 @@ pub(crate) fn variable(name: &str) -> Option<OsString> {
     env::var_os(format!("VALKEYCLI_{name}")).or_else(|| env::var_os(format!("REDISCLI_{name}")))
 }
 
-/// Returns the path in the [`variable`] with this name, or else `file` in the home folder.
+/// Returns the path in the [`variable`] with this name, or else `file` in the home directory.
 pub(crate) fn dotfile(variable_name: &str, file: &str) -> Option<PathBuf> {
     let in_home =
         || env::var_os("HOME").filter(|home| !home.is_empty()).map(|home| PathBuf::from(home).join(file));

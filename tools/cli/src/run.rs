@@ -6,7 +6,7 @@ use crate::interactive::{ExitReason, Repl, ask_password};
 use crate::link::{self, Link};
 use crate::modes::big_keys::{self, SizeMetric};
 use crate::modes::{hot_keys, key_stats, latency, lru, pipe, replication, scan, stat};
-use crate::options::{self, ClusterCommand, Mode, Options, CliAction, StdinArgument};
+use crate::options::{self, CliAction, ClusterCommand, Mode, Options, StdinArgument};
 use crate::output::Console;
 use crate::session::Session;
 use crate::words;

@@ -99,7 +99,10 @@ fn password(read: impl Fn(&str) -> Option<OsString>) -> Option<Vec<u8>> {
 mod tests {
     use super::*;
 
-    fn completed(mut access: ConnectionSettings, variables: &[(&str, &str)]) -> Result<ConnectionSettings, InvalidVariable> {
+    fn completed(
+        mut access: ConnectionSettings,
+        variables: &[(&str, &str)],
+    ) -> Result<ConnectionSettings, InvalidVariable> {
         let read = |name: &str| variables.iter().find(|(set, _)| *set == name).map(|(_, value)| value.into());
         access.add_variables(read).map(|()| access)
     }

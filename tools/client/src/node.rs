@@ -80,7 +80,7 @@ impl Client {
         Ok(Client::find(address, auth)?.unwrap_or_else(|other| {
             let (client, identity) = *other;
             if let Some(known) = &auth.known_nodes {
-            known.replace(address, identity.clone());
+                known.replace(address, identity.clone());
             }
             client
         }))

@@ -63,7 +63,9 @@ impl Socket {
     /// Connects, and performs the TLS handshake. Tries all addresses of a host name.
     pub fn connect(endpoint: &Endpoint, options: &SocketOptions) -> Result<Socket, ClientError> {
         let (plain, host) = match endpoint {
-            Endpoint::Tcp(address) => (connect_tcp(address, options).map(PlainSocket::Tcp), address.host.as_str()),
+            Endpoint::Tcp(address) => {
+                (connect_tcp(address, options).map(PlainSocket::Tcp), address.host.as_str())
+            }
             Endpoint::Unix(path) => (UnixStream::connect(path).map(PlainSocket::Unix), "localhost"),
         };
         let mut socket = Socket { plain: plain.map_err(ClientError::Unreachable)?, tls: None, timeout: None };
@@ -89,7 +91,9 @@ impl Socket {
         if timeout != self.timeout {
             match &self.plain {
                 PlainSocket::Tcp(tcp) => tcp.set_read_timeout(timeout).and(tcp.set_write_timeout(timeout))?,
-                PlainSocket::Unix(unix) => unix.set_read_timeout(timeout).and(unix.set_write_timeout(timeout))?,
+                PlainSocket::Unix(unix) => {
+                    unix.set_read_timeout(timeout).and(unix.set_write_timeout(timeout))?
+                }
             }
             self.timeout = timeout;
         }

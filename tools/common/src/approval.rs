@@ -75,9 +75,8 @@ impl AffectedData {
         match (self, other) {
             (AffectedData::Keys(all), AffectedData::Keys(part) | AffectedData::LastWrites(part))
             | (AffectedData::LastWrites(all), AffectedData::LastWrites(part)) => all.includes(part),
-            (AffectedData::Library(name), AffectedData::Library(other)) | (AffectedData::Alias(name), AffectedData::Alias(other)) => {
-                name == other
-            }
+            (AffectedData::Library(name), AffectedData::Library(other))
+            | (AffectedData::Alias(name), AffectedData::Alias(other)) => name == other,
             (AffectedData::Index { db, name }, AffectedData::Index { db: other_db, name: other }) => {
                 db == other_db && name == other
             }
@@ -163,7 +162,10 @@ impl LossPermit {
 
     /// Allows exactly these losses.
     pub fn of(losses: &[Loss]) -> LossPermit {
-        LossPermit { allowed: losses.iter().map(|loss| (loss.effect, loss.data.clone())).collect(), advice: "" }
+        LossPermit {
+            allowed: losses.iter().map(|loss| (loss.effect, loss.data.clone())).collect(),
+            advice: "",
+        }
     }
 
     fn check(&self, losses: &[Loss]) -> Result<(), Error> {
@@ -237,7 +239,11 @@ impl Plan {
     }
 
     /// Like [`Plan::approve`], for a command that reports its own progress. Only a dry run prints the steps.
-    pub fn approve_briefly(mut self, permit: &LossPermit, consent: ConfirmOptions) -> Result<Option<Approval>, Error> {
+    pub fn approve_briefly(
+        mut self,
+        permit: &LossPermit,
+        consent: ConfirmOptions,
+    ) -> Result<Option<Approval>, Error> {
         if !consent.dry_run {
             self.steps.clear();
         }
@@ -294,8 +300,11 @@ impl Approval {
     /// Fails unless the plan has declared these losses. A step calls this with what it is about to destroy, because the
     /// deployment can have changed since the plan. Nodes are not compared: after a failover, another one has the data.
     pub fn require(&self, losses: &[Loss]) -> Result<(), Error> {
-        LossPermit { advice: "This was not in the plan. Run the command again", ..LossPermit::of(&self.losses) }
-            .check(losses)
+        LossPermit {
+            advice: "This was not in the plan. Run the command again",
+            ..LossPermit::of(&self.losses)
+        }
+        .check(losses)
     }
 }
 
@@ -313,7 +322,8 @@ mod tests {
 
     #[test]
     fn a_loss_must_stay_within_the_permit() {
-        let permit = LossPermit { allowed: vec![(Effect::Overwrite, AffectedData::Keys(some_keys()))], advice: "" };
+        let permit =
+            LossPermit { allowed: vec![(Effect::Overwrite, AffectedData::Keys(some_keys()))], advice: "" };
         let allows = |effect, keys| permit.check(&[loss(effect, keys)]).is_ok();
         assert!(allows(Effect::Overwrite, Keys { slots: [2].into(), ..some_keys() }));
         assert!(!allows(Effect::Delete, some_keys()));

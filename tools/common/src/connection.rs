@@ -1,7 +1,7 @@
 //! The arguments that say where a node is, and how to connect to it.
 
 use clap::Args;
-use client::{ConnectionSettings, Address, Auth, Tls, TlsFlags, Uri};
+use client::{Address, Auth, ConnectionSettings, Tls, TlsFlags, Uri};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 use survey::{Error, Logins};
@@ -58,7 +58,8 @@ impl SeedLocation {
     /// Builds the seed location for a list of paths that may end with an address, and removes that address from the
     /// list.
     pub fn after(paths: &mut Vec<PathBuf>, options: SeedOptions) -> Result<SeedLocation, Error> {
-        let address = paths.last().filter(|_| paths.len() > 1).and_then(|last| SeedLocation::address_in(last));
+        let address =
+            paths.last().filter(|_| paths.len() > 1).and_then(|last| SeedLocation::address_in(last));
         if address.is_some() {
             paths.pop();
         }
@@ -71,9 +72,8 @@ impl SeedLocation {
         match paths {
             [] => Ok(Some(place)),
             _ if place.is_given() => Err(Error::Usage("specify either one address or files".into())),
-            [only] => {
-                Ok(SeedLocation::address_in(only).map(|address| SeedLocation { seed_address: Some(address), ..place }))
-            }
+            [only] => Ok(SeedLocation::address_in(only)
+                .map(|address| SeedLocation { seed_address: Some(address), ..place })),
             _ => Ok(None),
         }
     }
@@ -154,7 +154,11 @@ impl Password {
 
     /// Returns the password for connections: the argument, or else `from_config`, or else that of the environment.
     pub fn or(&self, from_config: Option<Vec<u8>>) -> Option<Vec<u8>> {
-        self.given.clone().map(String::into_bytes).or(from_config).or_else(ConnectionSettings::password_of_environment)
+        self.given
+            .clone()
+            .map(String::into_bytes)
+            .or(from_config)
+            .or_else(ConnectionSettings::password_of_environment)
     }
 }
 

@@ -4,13 +4,13 @@
 //! if it comes from a file, which was written for another machine, or from the test packages' `settings`, because
 //! release 0.2.0 accepted those.
 //!
-//! The files do not contain the path of the deployment, so its folder can be renamed and copied.
+//! The files do not contain the path of the deployment, so its directory can be renamed and copied.
 
 mod nodes;
 
+use crate::dir::{ACL_FILE, CreationRecord, LOG_FILE};
 use crate::directives::{Directive, Directives, describe};
-use crate::dir::{ACL_FILE, LOG_FILE, CreationRecord};
-use crate::options::{NodeCounts, Options, Topology, StartCommand};
+use crate::options::{NodeCounts, Options, StartCommand, Topology};
 use crate::{certificates, conf};
 use config::reader::{Origin, Reader};
 use config::text_file::{self, Syntax};
@@ -43,8 +43,10 @@ impl<'a> DeploymentTemplate<'a> {
     pub fn new(options: &'a Options) -> Result<DeploymentTemplate<'a>, Error> {
         let counts = options.counts()?;
         let mut servers = options.directives()?;
-        let record =
-            CreationRecord { masters: counts.masters, settings: servers.list.iter().map(Directive::text).collect() };
+        let record = CreationRecord {
+            masters: counts.masters,
+            settings: servers.list.iter().map(Directive::text).collect(),
+        };
         let notes = servers.list.iter().filter_map(|line| line.source.as_ref()?.0.warning()).collect();
         let for_sentinels = servers.list.extract_if(.., |line| line.name == "sentinel").collect();
         if options.config.is_none() {
@@ -213,7 +215,9 @@ impl<'a> DeploymentTemplate<'a> {
         if replicates_as_default && self.servers.value("masterauth") == self.servers.value("requirepass") {
             self.servers.remove("masterauth");
         }
-        if replicates_as_default && self.options.shape != Topology::Server && !self.is_from_option("masterauth")
+        if replicates_as_default
+            && self.options.shape != Topology::Server
+            && !self.is_from_option("masterauth")
         {
             self.require("masterauth", &password, "the replicas authenticate with their master's password")?;
         }
@@ -299,8 +303,11 @@ impl<'a> DeploymentTemplate<'a> {
 
     fn choose_port(&mut self) -> Result<(), Error> {
         let Options { shape, starter, port, tls, .. } = *self.options;
-        let links: &[&str] =
-            if shape == Topology::Cluster { &["tls-cluster", "tls-replication"] } else { &["tls-replication"] };
+        let links: &[&str] = if shape == Topology::Cluster {
+            &["tls-cluster", "tls-replication"]
+        } else {
+            &["tls-replication"]
+        };
         let has_tls_port = self.servers.port("tls-port").is_some();
         self.uses_tls =
             tls || has_tls_port && (self.servers.is("port", "0") || self.servers.is(links[0], "yes"));
@@ -311,9 +318,11 @@ impl<'a> DeploymentTemplate<'a> {
         if !self.uses_tls && self.servers.is("port", "0") {
             self.reject("port", "each node needs a port. --port 0 chooses free ones")?;
         }
-        let usual = (starter == StartCommand::Up).then_some(if shape == Topology::Cluster { 7000 } else { 6379 });
+        let usual =
+            (starter == StartCommand::Up).then_some(if shape == Topology::Cluster { 7000 } else { 6379 });
         // Almost every config file sets a port, but scripts rely on the default ports and parallel runs on free ones.
-        let takes_port_of_file = (starter, shape) == (StartCommand::Up, Topology::Server) || self.uses_tls && !tls;
+        let takes_port_of_file =
+            (starter, shape) == (StartCommand::Up, Topology::Server) || self.uses_tls && !tls;
         let differs = self.servers.port(name).is_some_and(|given| Some(given) != port.or(usual));
         if differs && !takes_port_of_file && !self.is_from_option(name) {
             self.reject(

@@ -42,7 +42,7 @@ const RENEW_DAYS: i64 = 30;
 const PRIVATE: u32 = 0o600;
 const PUBLIC: u32 = 0o644;
 
-/// The TLS directives of the nodes. The paths are relative to the folder of a node, so that the cluster can be moved.
+/// The TLS directives of the nodes. The paths are relative to the directory of a node, so that the cluster can be moved.
 pub(crate) const DIRECTIVES: [(&str, &str); 3] = [
     ("tls-ca-cert-file", "../tls/ca.crt"),
     ("tls-cert-file", "../tls/node.crt"),
@@ -63,7 +63,7 @@ impl Certificates {
         &self.dir
     }
 
-    /// Requires: the folder does not exist.
+    /// Requires: the directory does not exist.
     pub(crate) fn create(&self) -> Result<(), Error> {
         fs::create_dir(&self.dir).map_err(|error| Error::file("create", &self.dir, error))?;
         for name in [CA_KEY, NODE_KEY] {

@@ -1,7 +1,7 @@
 //! The built-in settings of local deployments.
 
 use crate::directives::Directives;
-use crate::options::{NodeCounts, Options, Topology, StartCommand};
+use crate::options::{NodeCounts, Options, StartCommand, Topology};
 
 /// The name under which Sentinels monitor the master.
 pub const MASTER_NAME: &str = "mymaster";

@@ -1,4 +1,4 @@
-//! The folder of a local deployment: a cluster, or a master with replicas and Sentinels. It contains a folder for each
+//! The directory of a local deployment: a cluster, or a master with replicas and Sentinels. It contains a directory for each
 //! node, whose name is the node's port.
 //!
 //! ```text
@@ -32,7 +32,7 @@ pub(crate) const LOG_FILE: &str = "node.log";
 pub(crate) const OUTPUT_FILE: &str = "output.log";
 const RECORD_FILE: &str = "created-with";
 
-/// What `up` has created in a folder.
+/// What `up` has created in a directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Deployment {
     /// A cluster, or the single server of `cluster up --standalone`.
@@ -212,12 +212,12 @@ pub struct DeploymentDir {
     pub path: PathBuf,
     /// The nodes in the order of their roles and ports.
     pub nodes: Vec<NodeDir>,
-    /// The folders that this process has created. They are removed if `up` fails.
+    /// The directories that this process has created. They are removed if `up` fails.
     created: Vec<PathBuf>,
 }
 
 impl DeploymentDir {
-    /// Returns the deployment in `path`, or `None` if there is no folder of a node. A deployment of the other kind is
+    /// Returns the deployment in `path`, or `None` if there is no directory of a node. A deployment of the other kind is
     /// an error.
     pub fn find(path: &Path, wanted: Deployment) -> Result<Option<DeploymentDir>, Error> {
         let path = match path.canonicalize() {
@@ -259,16 +259,25 @@ impl DeploymentDir {
         if self.nodes[0].role != Role::Standalone {
             return words;
         }
-        MessagePhrases { node: "server", subject: "the server", object: "this server", content: "a server", ..words }
+        MessagePhrases {
+            node: "server",
+            subject: "the server",
+            object: "this server",
+            content: "a server",
+            ..words
+        }
     }
 
     pub fn record(&self) -> Option<CreationRecord> {
         let text = fs::read_to_string(self.path.join(RECORD_FILE)).ok()?;
         let mut lines = text.lines();
-        Some(CreationRecord { masters: lines.next()?.parse().ok()?, settings: lines.map(str::to_owned).collect() })
+        Some(CreationRecord {
+            masters: lines.next()?.parse().ok()?,
+            settings: lines.map(str::to_owned).collect(),
+        })
     }
 
-    /// Like [`DeploymentDir::find`], but a folder without nodes is an error.
+    /// Like [`DeploymentDir::find`], but a directory without nodes is an error.
     pub fn open(path: &Path, wanted: Deployment) -> Result<DeploymentDir, Error> {
         DeploymentDir::find(path, wanted)?.ok_or_else(|| {
             let MessagePhrases { noun, tool, .. } = wanted.words();
@@ -276,7 +285,7 @@ impl DeploymentDir {
         })
     }
 
-    /// Creates the folders and configuration files of new nodes. After an error, removes them again.
+    /// Creates the directories and configuration files of new nodes. After an error, removes them again.
     pub fn create(
         path: &Path,
         nodes: &[NewNode],
@@ -288,7 +297,12 @@ impl DeploymentDir {
         Ok(dir)
     }
 
-    fn create_nodes(&mut self, nodes: &[NewNode], record: &CreationRecord, has_tls: bool) -> Result<(), Error> {
+    fn create_nodes(
+        &mut self,
+        nodes: &[NewNode],
+        record: &CreationRecord,
+        has_tls: bool,
+    ) -> Result<(), Error> {
         if !self.path.exists() {
             let create = fs::create_dir_all(&self.path);
             create.map_err(|error| Error::file("create", &self.path, error))?;
@@ -317,7 +331,7 @@ impl DeploymentDir {
         write_private(&path, format!("{}\n{}", record.masters, record.settings.join("\n")).as_bytes())
     }
 
-    /// Removes what `up` has created, and the folder itself unless it holds other files.
+    /// Removes what `up` has created, and the directory itself unless it holds other files.
     pub fn remove(&self) -> Result<(), Error> {
         let has_certificates = crate::certificates::DIRECTIVES
             .iter()
@@ -330,7 +344,7 @@ impl DeploymentDir {
         Ok(())
     }
 
-    /// Copies the logs and the configuration files to a new temporary folder, and returns that.
+    /// Copies the logs and the configuration files to a new temporary directory, and returns that.
     pub fn keep_logs(&self) -> io::Result<PathBuf> {
         let private = fs::Permissions::from_mode(0o700);
         let kept = tempfile::Builder::new().prefix("balas-logs-").permissions(private).tempdir()?;
@@ -347,7 +361,7 @@ impl DeploymentDir {
         Ok(kept.keep())
     }
 
-    /// Removes the folders that this process has created.
+    /// Removes the directories that this process has created.
     pub fn remove_created(&mut self) {
         for path in self.created.drain(..).rev() {
             let is_inside = path != self.path;
@@ -431,7 +445,7 @@ impl DeploymentDir {
     }
 }
 
-/// Returns the node whose folder is `path`, or `None` if this is not the folder of a node.
+/// Returns the node whose directory is `path`, or `None` if this is not the directory of a node.
 fn node_in(path: PathBuf, deployment: Deployment) -> Option<NodeDir> {
     let port = path.file_name()?.to_str()?.parse().ok()?;
     let server = match deployment {
@@ -448,7 +462,7 @@ fn write_private(path: &Path, bytes: &[u8]) -> Result<(), Error> {
     file.and_then(|mut file| file.write_all(bytes)).map_err(|error| Error::file("write", path, error))
 }
 
-/// Removes a file or a folder, if it exists.
+/// Removes a file or a directory, if it exists.
 pub fn remove(path: &Path) -> Result<(), Error> {
     match if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) } {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::file("remove", path, error)),

@@ -85,7 +85,10 @@ impl Directives {
             if let (Some(row), Some((place, _))) = (row_of(name), source)
                 && let Err(reason) = values.apply_line(row, args, true)
             {
-                return Err(explain(DirectiveError { place: place.clone(), reason: format!("{name}: {reason}") }));
+                return Err(explain(DirectiveError {
+                    place: place.clone(),
+                    reason: format!("{name}: {reason}"),
+                }));
             }
         }
         Ok(directives)

@@ -3,7 +3,7 @@
 use crate::dir::{Deployment, DeploymentDir, OUTPUT_FILE, Role};
 use crate::process;
 use client::{Address, Client, Info};
-use common::approval::{ConfirmOptions, AffectedData, Keys, Loss, LossPermit, Plan};
+use common::approval::{AffectedData, ConfirmOptions, Keys, Loss, LossPermit, Plan};
 use common::print_line;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -14,7 +14,7 @@ use survey::{Error, Interrupt};
 
 const KILL_TIMEOUT_MS: u64 = 10_000;
 
-/// Stops all nodes of a folder. They save their data first, if their settings say so. `removes` deletes their files.
+/// Stops all nodes of a directory. They save their data first, if their settings say so. `removes` deletes their files.
 pub fn run(
     dir: &Path,
     deployment: Deployment,
@@ -24,14 +24,14 @@ pub fn run(
 ) -> Result<(), Error> {
     let path = resolved(dir);
     let orphans = orphans(dir);
-    let dir = if orphans.is_empty() && !removes {
+    let found = if orphans.is_empty() && !removes {
         Some(DeploymentDir::open(dir, deployment)?)
     } else {
         DeploymentDir::find(dir, deployment)?
     };
-    let words = dir.as_ref().map_or(deployment.words(), DeploymentDir::words);
-    let nodes = dir.as_ref().map_or(&[][..], |dir| &dir.nodes);
-    let mut plan = dir.as_ref().map(plan_stop).unwrap_or_default();
+    let words = found.as_ref().map_or(deployment.words(), DeploymentDir::words);
+    let nodes = found.as_ref().map_or(&[][..], |found| &found.nodes);
+    let mut plan = found.as_ref().map(plan_stop).unwrap_or_default();
     let loss = |port| Loss::deletion(&Address::local(port), AffectedData::Keys(Keys::all()), None);
     if removes {
         plan.steps.extend(nodes.iter().map(|node| format!("Remove {}.", node.path.display())));
@@ -56,9 +56,9 @@ pub fn run(
         0 => print_line!("{} {} was running.", words.no_node, path.display()),
         stopped => print_line!("Stopped {} in {}.", words.count(stopped), path.display()),
     }
-    if let Some(dir) = dir.filter(|_| removes) {
-        dir.remove()?;
-        print_line!("Removed the files of {}.", words.count(dir.nodes.len()));
+    if let Some(found) = found.filter(|_| removes) {
+        found.remove()?;
+        print_line!("Removed the files of {}.", words.count(found.nodes.len()));
     }
     Ok(())
 }
@@ -76,10 +76,10 @@ pub fn loss_at_stop(client: &mut Client, keys: Keys) -> Option<Loss> {
 }
 
 /// Plans the shutdown of all running nodes, including those that cannot be queried.
-fn plan_stop(dir: &DeploymentDir) -> Plan {
-    let auth = dir.auth().unwrap_or_default();
+fn plan_stop(found: &DeploymentDir) -> Plan {
+    let auth = found.auth().unwrap_or_default();
     let mut plan = Plan::default();
-    for node in dir.nodes.iter().filter(|node| process::pid_of(node).is_some()) {
+    for node in found.nodes.iter().filter(|node| process::pid_of(node).is_some()) {
         plan.steps.push(format!("Stop {}.", node.address()));
         if node.role != Role::Sentinel
             && !node.directives().is("appendonly", "yes")

@@ -1,7 +1,7 @@
 //! The options for a local deployment, and the check that an existing deployment matches them.
 
+use crate::dir::{Deployment, DeploymentDir, MessagePhrases, Role};
 use crate::directives::{Directive, Directives};
-use crate::dir::{Deployment, DeploymentDir, Role, MessagePhrases};
 use config::quoted;
 use std::net::IpAddr;
 use std::path::PathBuf;

@@ -60,7 +60,7 @@ impl Launcher {
                 has_test_clock: false,
             });
         };
-        // The path must be absolute, because each node is started in its own folder. Symbolic links are not
+        // The path must be absolute, because each node is started in its own directory. Symbolic links are not
         // resolved, because a server can depend on the name with which it is called.
         let program = std::path::absolute(path).and_then(|program| program.metadata().map(|_| program));
         Ok(Launcher {
@@ -83,7 +83,7 @@ impl Launcher {
         command
     }
 
-    /// Starts a node in its folder. The node gets its own process group, so that Ctrl-C does not send it a signal.
+    /// Starts a node in its directory. The node gets its own process group, so that Ctrl-C does not send it a signal.
     pub fn start(&self, node: &NodeDir) -> Result<SpawnedNode, Error> {
         let output = File::create(node.output_path())
             .map_err(|error| Error::file("write", node.output_path(), error))?;
@@ -96,7 +96,7 @@ impl Launcher {
             .command()
             .args(self.role)
             .arg(node.conf_path())
-            // Override the paths in redis.conf. They can be wrong if the folder was moved or copied.
+            // Override the paths in redis.conf. They can be wrong if the directory was moved or copied.
             .arg("--dir")
             .arg(&node.path)
             .arg("--pidfile")
@@ -193,7 +193,7 @@ pub fn read_from(path: &Path, offset: u64) -> String {
 /// Returns the process ID of a node, if it runs.
 ///
 /// After a crash, the PID file remains, and another process can get the same ID. So the ID is valid only if the working
-/// directory of the process is the node's folder.
+/// directory of the process is the node's directory.
 pub fn pid_of(node: &NodeDir) -> Option<Pid> {
     let pid: i32 = fs::read_to_string(node.pid_path()).ok()?.trim().parse().ok()?;
     // Zero and negative PIDs would refer to process groups.

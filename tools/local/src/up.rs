@@ -1,16 +1,16 @@
-//! Starts the nodes of a folder, for `up`, `run` and `control`.
+//! Starts the nodes of a directory, for `up`, `run` and `control`.
 //!
 //! After an error, a new deployment is stopped and removed, except for its logs. The nodes of an existing one keep running,
 //! so that the user can repair it. Ctrl-C before the deployment is ready stops all nodes that this command has started.
 
 use crate::blueprint::DeploymentTemplate;
 use crate::certificates::Certificates;
+use crate::dir::{DeploymentDir, MessagePhrases, NodeDir, Role};
 use crate::down;
-use crate::dir::{DeploymentDir, NodeDir, Role, MessagePhrases};
 use crate::options::{Options, StartCommand};
 use crate::ports::ReservedPorts;
 use crate::process::{self, Launcher, SpawnedNode};
-use client::{ConnectionSettings, Auth, Client, Info};
+use client::{Auth, Client, ConnectionSettings, Info};
 use common::approval::{ConfirmOptions, LossPermit, Plan};
 use common::invocation::{self, shell_word};
 use common::{output, print_error, print_line};
@@ -25,7 +25,7 @@ use survey::{Error, Interrupt};
 /// The time between two updates of the printed state.
 const WATCH_PERIOD_MS: u64 = 1000;
 
-/// A deployment in a folder, with the nodes that this process has started.
+/// A deployment in a directory, with the nodes that this process has started.
 pub struct LocalDeployment<'a> {
     pub dir: DeploymentDir,
     pub auth: Auth,
@@ -37,7 +37,7 @@ pub struct LocalDeployment<'a> {
 }
 
 impl<'a> LocalDeployment<'a> {
-    /// Finds the deployment in `dir`, or creates the folders of a new one. Returns `None` for a dry run.
+    /// Finds the deployment in `dir`, or creates the directories of a new one. Returns `None` for a dry run.
     pub fn open(
         dir: &Path,
         options: &'a Options,

@@ -172,7 +172,11 @@ struct AcceptedMigration {
 }
 
 /// Starts a migration. The inner error is the reason why the slots must move key by key.
-fn begin(cluster: &mut Cluster, step: &Move, mover: &SlotMover<'_>) -> Result<Result<AcceptedMigration, String>, Error> {
+fn begin(
+    cluster: &mut Cluster,
+    step: &Move,
+    mover: &SlotMover<'_>,
+) -> Result<Result<AcceptedMigration, String>, Error> {
     mover.wait_until_mutually_known(cluster, step.source, step.target)?;
     let [source, target] = cluster.pair(step.source, step.target);
     wait_ready(source, target, &step.slots, mover.interrupt)?;

@@ -24,7 +24,10 @@ pub struct SlotAssignment {
 impl SlotAssignment {
     /// `masters` are the members for which the transfer was planned.
     pub fn of(cluster: &Cluster, masters: &[usize], transfer: &Transfer) -> SlotAssignment {
-        SlotAssignment { target: cluster.node(masters[transfer.target]).id.clone(), slots: transfer.slots.clone() }
+        SlotAssignment {
+            target: cluster.node(masters[transfer.target]).id.clone(),
+            slots: transfer.slots.clone(),
+        }
     }
 }
 
@@ -56,7 +59,11 @@ pub fn persist(
 }
 
 /// Moves the slots of the goals, and reports each of them once.
-pub fn reach(cluster: &mut Cluster, goals: &[SlotAssignment], mover: &mut SlotMover<'_>) -> Result<(), Error> {
+pub fn reach(
+    cluster: &mut Cluster,
+    goals: &[SlotAssignment],
+    mover: &mut SlotMover<'_>,
+) -> Result<(), Error> {
     let slots: Vec<u16> = goals.iter().flat_map(|goal| &goal.slots).copied().collect();
     let mut left: BTreeSet<u16> = slots.iter().copied().collect();
     let mut is_first = true;
@@ -102,7 +109,12 @@ fn repair(cluster: &mut Cluster, slots: &[u16], mover: &mut SlotMover<'_>) -> Re
     repairer::run_all(
         cluster,
         &plans,
-        &mut SlotMover { approval: mover.approval, options, interrupt: mover.interrupt, observer: &mut observer },
+        &mut SlotMover {
+            approval: mover.approval,
+            options,
+            interrupt: mover.interrupt,
+            observer: &mut observer,
+        },
     )?;
     steady::wait_until(cluster, steady::TIMEOUT_MS, mover.interrupt, steady::obstacle)
 }

@@ -270,7 +270,12 @@ impl KeyMover {
     }
 
     /// Resolves a BUSYKEY conflict, in which MIGRATE left keys on the source because they also exist on the target.
-    fn resolve(&self, sides: &mut MigrationEndpoints<'_>, keys: &[Vec<u8>], observer: Observer<'_>) -> Result<(), Error> {
+    fn resolve(
+        &self,
+        sides: &mut MigrationEndpoints<'_>,
+        keys: &[Vec<u8>],
+        observer: Observer<'_>,
+    ) -> Result<(), Error> {
         let policy = self.options.on_conflict;
         observer(Event::KeysExist { compares: policy == OnConflict::Compare });
         let differing = if policy == OnConflict::Replace { Vec::new() } else { differing(sides, keys)? };

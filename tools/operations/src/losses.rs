@@ -165,7 +165,12 @@ pub fn of_libraries(node: &mut Member, source: &mut Member, as_replica: bool) ->
             Some(other) => (*other != code).then_some(Effect::Overwrite),
             None => as_replica.then_some(Effect::Delete),
         };
-        Some(Loss { node: node.node.address.clone(), effect: effect?, data: AffectedData::Library(name), keys: None })
+        Some(Loss {
+            node: node.node.address.clone(),
+            effect: effect?,
+            data: AffectedData::Library(name),
+            keys: None,
+        })
     };
     Ok(own.into_iter().filter_map(loss).collect())
 }

@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use crate::keys::{self, KeyMover};
 use crate::losses;
 use crate::mover::SlotMover;
-use crate::plan::repair::{SlotHolder, Repair, State, repair};
+use crate::plan::repair::{Repair, SlotHolder, State, repair};
 use crate::plan::transfers::spread;
 use crate::restarted;
 use client::topology::Direction;
@@ -89,7 +89,12 @@ pub fn run_all(
     others.into_iter().chain(migrations).try_for_each(|(plan, slots)| run(cluster, plan, slots, mover))
 }
 
-pub fn run(cluster: &mut Cluster, plan: &Repair, slots: &[u16], mover: &mut SlotMover<'_>) -> Result<(), Error> {
+pub fn run(
+    cluster: &mut Cluster,
+    plan: &Repair,
+    slots: &[u16],
+    mover: &mut SlotMover<'_>,
+) -> Result<(), Error> {
     if plan.is_new_owner {
         require_no_other_owner(cluster, plan, slots)?;
     }

@@ -10,7 +10,7 @@ use keyspace::types::content::Content;
 use keyspace::types::hyperloglog;
 use keyspace::types::stream::{StreamId, StreamValue};
 use keyspace::{Object, Type};
-use persistence::rdb::{ValueBody, Part, Payload, RawEncoding, RawKey, RdbError, Value};
+use persistence::rdb::{Part, Payload, RawEncoding, RawKey, RdbError, Value, ValueBody};
 use std::io::Read;
 use std::ops::Range;
 use twox_hash::XxHash3_128;
@@ -225,7 +225,12 @@ fn of_small(form: RawEncoding, mut value: &[u8], supplement: &[u8], expire_at_ms
     Ok(digest.finish(known, expire_at_ms))
 }
 
-fn of_large(form: RawEncoding, value: &mut dyn Read, supplement: &[u8], expire_at_ms: Option<i64>) -> Outcome {
+fn of_large(
+    form: RawEncoding,
+    value: &mut dyn Read,
+    supplement: &[u8],
+    expire_at_ms: Option<i64>,
+) -> Outcome {
     if let Some(known) = form.value_type() {
         let mut digest = Digest::default();
         form.read_parts(value, supplement, &mut |part| digest.add(part))?;

@@ -47,7 +47,12 @@ impl KeySummaries {
     }
 
     /// Adds a key of a file, if it is in the scope.
-    pub fn add_saved(&mut self, key: &Key<'_>, scope: &Scope, sections: OpenSection<'_>) -> Result<(), Error> {
+    pub fn add_saved(
+        &mut self,
+        key: &Key<'_>,
+        scope: &Scope,
+        sections: OpenSection<'_>,
+    ) -> Result<(), Error> {
         if scope.db.is_some_and(|db| db != key.db)
             || !scope.slots.contains(key.slot)
             || !scope.matches_name(&key.raw.key)

@@ -6,7 +6,9 @@ use crate::coverage::{Coverage, Shortfall};
 use crate::monitor::{Monitor, unix_ms};
 use crate::pace::RateLimiter;
 use crate::pieces::{PieceError, PieceReader};
-use crate::replies::{Dump, ReplyHeader, checked_head, head, receive_dump, receive_time_ms, unexpected, with_bulk};
+use crate::replies::{
+    Dump, ReplyHeader, checked_head, head, receive_dump, receive_time_ms, unexpected, with_bulk,
+};
 use client::{Client, ClientError, Info};
 use keyspace::types::Limits;
 use std::collections::VecDeque;
@@ -385,7 +387,9 @@ impl KeyReader {
                 sizes.push(match self.receive_head()? {
                     ReplyHeader::Integer(bytes) => u64::try_from(bytes).ok(),
                     ReplyHeader::Null => Some(0),
-                    ReplyHeader::Error(error) if error.is_unavailable() || error.code() == "WRONGTYPE" => None,
+                    ReplyHeader::Error(error) if error.is_unavailable() || error.code() == "WRONGTYPE" => {
+                        None
+                    }
                     ReplyHeader::Error(error) => return Err(self.failure(error)),
                     ReplyHeader::Bulk(_) | ReplyHeader::Array(_) => return Err(self.failure(unexpected())),
                 });

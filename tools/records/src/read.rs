@@ -2,7 +2,7 @@
 
 use persistence::index_catalog::{self, Catalog};
 use persistence::rdb::format::{DICTIONARY_FIELD, RESTORE_FIELD};
-use persistence::rdb::{Checksum, Event, ScanMode, RawKey, RdbError, ScannedRecord, Scanner};
+use persistence::rdb::{Checksum, Event, RawKey, RdbError, ScanMode, ScannedRecord, Scanner};
 use protocol::slot_set::SlotSet;
 use protocol::{Slot, glob};
 use std::io::Read;

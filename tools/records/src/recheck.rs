@@ -6,7 +6,7 @@
 
 use crate::live::Position;
 use crate::summary::Summary;
-use crate::verdict::{Difference, CompareRules, Verdict};
+use crate::verdict::{CompareRules, Difference, Verdict};
 use std::collections::VecDeque;
 
 /// How long a key must be unchanged on both sides before a difference is confirmed.

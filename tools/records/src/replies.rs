@@ -47,7 +47,7 @@ impl Dump<'_> {
 }
 
 /// The first line of a reply.
-pub(crate) enum Head {
+pub(crate) enum ReplyHeader {
     Integer(i64),
     Null,
     Bulk(u64),
@@ -58,20 +58,21 @@ pub(crate) enum Head {
 /// Reads the reply to DUMP. `expiry` is the key's reply to PEXPIRETIME. Returns the length of the payload.
 pub(crate) fn receive_dump(
     connection: &mut Connection,
-    expiry: Head,
+    expiry: ReplyHeader,
     take: &mut dyn FnMut(Dump<'_>),
 ) -> Result<u64, ClientError> {
     let dump = head(connection)?;
-    let len = if let Head::Bulk(len) = dump { Some(len) } else { None };
+    let len = if let ReplyHeader::Bulk(len) = dump { Some(len) } else { None };
     let mut rest = Bulk { connection, left: len.map_or(0, |len| len + 2), error: None };
     match (expiry, dump) {
-        (_, Head::Error(error)) | (Head::Error(error), _) if error.is_unavailable() => {
+        (_, ReplyHeader::Error(error)) | (ReplyHeader::Error(error), _) if error.is_unavailable() => {
             take(Dump::refused(&error))
         }
-        (_, Head::Error(error)) | (Head::Error(error), _) => return Err(error),
+        (_, ReplyHeader::Error(error)) | (ReplyHeader::Error(error), _) => return Err(error),
         // The key was created or deleted between the two commands.
-        (Head::Integer(_), Head::Null) | (Head::Integer(..=-2), Head::Bulk(_)) => take(Dump::Absent),
-        (Head::Integer(time_ms), Head::Bulk(len)) => {
+        (ReplyHeader::Integer(_), ReplyHeader::Null)
+        | (ReplyHeader::Integer(..=-2), ReplyHeader::Bulk(_)) => take(Dump::Absent),
+        (ReplyHeader::Integer(time_ms), ReplyHeader::Bulk(len)) => {
             let expire_at_ms = (time_ms >= 0).then_some(time_ms);
             if len <= SMALL_BYTES_MAX {
                 take(Dump::Small { expire_at_ms, payload: buffered(rest.connection, len as usize)? });
@@ -86,7 +87,7 @@ pub(crate) fn receive_dump(
 
 /// Reads the reply to TIME, as a Unix time in milliseconds.
 pub(crate) fn receive_time_ms(connection: &mut Connection) -> Result<i64, ClientError> {
-    let Head::Array(2) = checked_head(connection)? else { return Err(unexpected()) };
+    let ReplyHeader::Array(2) = checked_head(connection)? else { return Err(unexpected()) };
     let seconds = with_bulk(connection, parse_i64)?.ok_or_else(unexpected)?;
     let micros = with_bulk(connection, parse_i64)?.ok_or_else(unexpected)?;
     Ok(seconds.saturating_mul(1000).saturating_add(micros / 1000))
@@ -146,20 +147,20 @@ pub(crate) fn with_bulk<T>(
     connection: &mut Connection,
     take: impl FnOnce(&[u8]) -> T,
 ) -> Result<T, ClientError> {
-    let Head::Bulk(len) = checked_head(connection)? else { return Err(unexpected()) };
+    let ReplyHeader::Bulk(len) = checked_head(connection)? else { return Err(unexpected()) };
     let taken = take(&buffered(connection, len as usize + 2)?[..len as usize]);
     connection.received().advance(len as usize + 2);
     Ok(taken)
 }
 
-pub(crate) fn checked_head(connection: &mut Connection) -> Result<Head, ClientError> {
+pub(crate) fn checked_head(connection: &mut Connection) -> Result<ReplyHeader, ClientError> {
     match head(connection)? {
-        Head::Error(error) => Err(error),
+        ReplyHeader::Error(error) => Err(error),
         head => Ok(head),
     }
 }
 
-pub(crate) fn head(connection: &mut Connection) -> Result<Head, ClientError> {
+pub(crate) fn head(connection: &mut Connection) -> Result<ReplyHeader, ClientError> {
     let end = loop {
         match connection.received().iter().position(|&byte| byte == b'\n') {
             Some(end) => break end,
@@ -170,13 +171,13 @@ pub(crate) fn head(connection: &mut Connection) -> Result<Head, ClientError> {
     let received = connection.received();
     let head = match &received[..end] {
         [b'-', text @ .., b'\r'] => {
-            Head::Error(ClientError::Reply(String::from_utf8_lossy(text).into_owned()))
+            ReplyHeader::Error(ClientError::Reply(String::from_utf8_lossy(text).into_owned()))
         }
         [kind, digits @ .., b'\r'] => match (kind, parse_i64(digits)) {
-            (b':', Some(number)) => Head::Integer(number),
-            (b'$', Some(-1)) => Head::Null,
-            (b'$', Some(len @ 0..)) => Head::Bulk(len as u64),
-            (b'*', Some(count @ 0..)) => Head::Array(count as u64),
+            (b':', Some(number)) => ReplyHeader::Integer(number),
+            (b'$', Some(-1)) => ReplyHeader::Null,
+            (b'$', Some(len @ 0..)) => ReplyHeader::Bulk(len as u64),
+            (b'*', Some(count @ 0..)) => ReplyHeader::Array(count as u64),
             _ => return Err(unexpected()),
         },
         _ => return Err(unexpected()),

@@ -11,7 +11,8 @@ struct InterruptMessages {
     after_approval: Option<&'static str>,
 }
 
-static TEXTS: Mutex<InterruptMessages> = Mutex::new(InterruptMessages { current: None, after_approval: None });
+static TEXTS: Mutex<InterruptMessages> =
+    Mutex::new(InterruptMessages { current: None, after_approval: None });
 
 fn texts() -> MutexGuard<'static, InterruptMessages> {
     TEXTS.lock().unwrap_or_else(PoisonError::into_inner)
@@ -19,8 +20,10 @@ fn texts() -> MutexGuard<'static, InterruptMessages> {
 
 /// Declares that the command changes something. `after_approval` applies as soon as a plan is approved.
 pub fn declare(after_approval: &'static str) {
-    *texts() =
-        InterruptMessages { current: Some("Nothing has changed.".to_owned()), after_approval: Some(after_approval) };
+    *texts() = InterruptMessages {
+        current: Some("Nothing has changed.".to_owned()),
+        after_approval: Some(after_approval),
+    };
 }
 
 /// Notes that a plan is approved.

@@ -3,7 +3,7 @@
 use super::in_sync::{InSync, InSyncStatus};
 use super::layout::sentinel::SentinelGroup;
 use super::layout::{Layout, Member};
-use super::overview::{Metrics, Kind, Node, Overview, Role, Shard, State, Totals};
+use super::overview::{Kind, Metrics, Node, Overview, Role, Shard, State, Totals};
 use super::probe::{SAME_POLL_MS, Sample};
 use super::rates::hit_rate;
 use super::target::Targets;

@@ -1,6 +1,6 @@
 //! Reads the clients, the slow log, and the hot slots and keys of one node. The rows lack the address of the node.
 
-use super::details::{ClientRow, KeyRow, DetailTable, Request, SlotRow, SlowRow};
+use super::details::{ClientRow, DetailTable, KeyRow, Request, SlotRow, SlowRow};
 use super::link::{CLIENT_NAME, Link, Refusal, count, field, pairs};
 use client::{ClientError, Info, Value, attribute, printable};
 use std::cmp::Reverse;
@@ -115,7 +115,8 @@ impl Inspector {
         };
         let now_ms = link.now_ms();
         let counters = slot_counters(&reply);
-        let mut part = DetailTable { rows: slot_rows(&counters, now_ms, self.slots.as_ref()), notes: Vec::new() };
+        let mut part =
+            DetailTable { rows: slot_rows(&counters, now_ms, self.slots.as_ref()), notes: Vec::new() };
         if !counters.is_empty() && counters.values().all(|(_, work)| *work == [None; 3]) {
             part.notes.push(
                 "only keys are counted. For more, run CONFIG SET cluster-slot-stats-enabled yes".into(),

@@ -65,7 +65,7 @@ use std::time::Duration;
 use target::{Failure, Target, Targets};
 
 pub use client::topology::SlotRange;
-pub use details::{ClientRow, CommandRow, KeyRow, DetailTable, Request, SlotRow, SlowRow};
+pub use details::{ClientRow, CommandRow, DetailTable, KeyRow, Request, SlotRow, SlowRow};
 pub use error::Error;
 pub use in_sync::{InSync, InSyncStatus, ReplicationMode};
 pub use inspect::KEY_TRACKING_S;
@@ -77,7 +77,7 @@ pub use logins::Logins;
 pub use machines::is_loopback;
 pub use overview::Verdict;
 pub use overview::{
-    Event, Metrics, Kind, Migration, Node, Overview, Problem, Role, Severity, Shard, State, Totals,
+    Event, Kind, Metrics, Migration, Node, Overview, Problem, Role, Severity, Shard, State, Totals,
 };
 pub use probe::Scope;
 pub use rates::{MONITORING_COMMANDS, REDIRECTS};

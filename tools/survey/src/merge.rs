@@ -111,7 +111,8 @@ fn commands(sources: &Sources) -> DetailTable<CommandRow> {
             p99_us: recent.and_then(|rates| rates.latency.p99_us()),
         }
     };
-    let mut part = DetailTable { rows: sums.into_iter().map(row).collect(), notes: sentences(notes, sources) };
+    let mut part =
+        DetailTable { rows: sums.into_iter().map(row).collect(), notes: sentences(notes, sources) };
     part.keep_first(|row| Reverse(((row.calls_per_s.unwrap_or(0.0) * 1000.0) as u64, row.calls)));
     part
 }

@@ -109,7 +109,8 @@ impl CommandCheck {
     }
 
     fn find_unknown_commands(&mut self, link: &mut Link, info: &Info) -> Result<(), ClientError> {
-        let commands = Vec::from_iter(BTreeSet::from_iter(SERVER_COMMANDS.iter().map(RequiredCommand::command)));
+        let commands =
+            Vec::from_iter(BTreeSet::from_iter(SERVER_COMMANDS.iter().map(RequiredCommand::command)));
         let Some(reply) = self.ask(link, &[&["COMMAND", "INFO"], &commands[..]].concat())? else {
             return Ok(());
         };
@@ -127,7 +128,8 @@ impl CommandCheck {
                 Some((_, subcommand)) => !listed.iter().any(|name| name.ends_with(&format!("|{subcommand}"))),
                 None => !info.is_balas() && !listed.iter().any(|name| name == need.name),
             });
-            self.unmet.push((need, if is_removed { RejectionReason::Removed } else { RejectionReason::Renamed }));
+            self.unmet
+                .push((need, if is_removed { RejectionReason::Removed } else { RejectionReason::Renamed }));
         }
         Ok(())
     }
@@ -151,7 +153,12 @@ impl CommandCheck {
         Ok(())
     }
 
-    fn may_run(&mut self, link: &mut Link, user: &str, need: &RequiredCommand) -> Result<Option<bool>, ClientError> {
+    fn may_run(
+        &mut self,
+        link: &mut Link,
+        user: &str,
+        need: &RequiredCommand,
+    ) -> Result<Option<bool>, ClientError> {
         let words = ["ACL", "DRYRUN", user]
             .into_iter()
             .chain(need.name.split(' '))

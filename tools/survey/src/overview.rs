@@ -1,6 +1,6 @@
 //! The result of a poll. Texts from nodes have no control characters, but are not escaped for HTML.
 
-use super::details::{ClientRow, CommandRow, KeyRow, DetailTable, SlotRow, SlowRow};
+use super::details::{ClientRow, CommandRow, DetailTable, KeyRow, SlotRow, SlowRow};
 use super::in_sync::InSync;
 use client::Address;
 use client::topology::SlotRange;
@@ -103,6 +103,7 @@ pub struct Node {
     pub version: Option<String>,
     /// The URL of its dashboard, if it has an HTTP port.
     pub dashboard: Option<String>,
+    #[serde(rename = "figures")]
     pub metrics: Metrics,
     /// `None` if the node and its shard are asynchronous, as far as that is known.
     pub in_sync: Option<InSync>,

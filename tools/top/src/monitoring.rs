@@ -1,6 +1,6 @@
 //! Hides the traffic of `top`, dashboards and Sentinels, which would dominate the view of an idle deployment.
 
-use survey::{Overview, Part};
+use survey::{DetailTable, Overview};
 
 pub(crate) fn hide(overview: &mut Overview) {
     for node in overview.shards.iter_mut().flat_map(|shard| &mut shard.nodes) {
@@ -12,7 +12,7 @@ pub(crate) fn hide(overview: &mut Overview) {
     hide_rows(overview.clients.as_mut(), |row| row.is_monitoring);
 }
 
-fn hide_rows<Row>(part: Option<&mut Part<Row>>, is_monitoring: fn(&Row) -> bool) {
+fn hide_rows<Row>(part: Option<&mut DetailTable<Row>>, is_monitoring: fn(&Row) -> bool) {
     if let Some(part) = part.filter(|part| part.rows.iter().any(is_monitoring)) {
         part.rows.retain(|row| !is_monitoring(row));
         part.notes.push("Monitoring is hidden. Press m to show it.".into());

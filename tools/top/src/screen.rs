@@ -343,7 +343,7 @@ mod tests {
     use super::*;
     use ratatui::crossterm::event::KeyCode;
     use survey::{
-        Event, Metrics, InSync, InSyncStatus, Kind, Migration, Node, Role, Shard, SlotRange, State,
+        Event, InSync, InSyncStatus, Kind, Metrics, Migration, Node, Role, Shard, SlotRange, State,
     };
 
     /// A cluster with the longest IPv4 addresses, and a problem for each shard.

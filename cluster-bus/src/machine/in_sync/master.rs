@@ -17,7 +17,7 @@ use crate::id::NodeId;
 use crate::in_sync::{InSyncSet, SetStamp};
 use crate::machine::node::{Node, NodeIdx};
 use crate::machine::{Cx, LinkId, LogLevel, Machine, log, notice};
-use crate::roster::{RosterReplica, ReplicaRoster, RosterChange, ReviewRound};
+use crate::roster::{ReplicaRoster, ReviewRound, RosterChange, RosterReplica};
 use crate::wire::{Extension, Heartbeat, ShortMessage};
 
 /// The duration of a member's lease, measured from the beat that it echoed. It is shorter than the member's promise, to
@@ -111,7 +111,7 @@ impl Machine {
                 let level = if change == RosterChange::Listed { LogLevel::Notice } else { LogLevel::Warning };
                 log(cx, level, change.describe(&label));
                 if let Some(master) = &mut self.in_sync.as_master {
-                master.has_changed = true;
+                    master.has_changed = true;
                 }
             }
         }
@@ -160,7 +160,8 @@ impl Machine {
 
     /// Whether this master has restarted, and a member may have acknowledged writes that it lacks.
     pub(crate) fn is_in_doubt(&self) -> bool {
-        self.in_sync.as_master.as_ref().is_some_and(|master| !master.has_newest_remaining_data) && !self.in_sync.is_intact
+        self.in_sync.as_master.as_ref().is_some_and(|master| !master.has_newest_remaining_data)
+            && !self.in_sync.is_intact
     }
 
     /// Returns the replicas that an in-doubt master waits for: current and departing members that could return with
@@ -176,7 +177,8 @@ impl Machine {
     fn resolve_doubt(&mut self, cx: &mut Cx<'_>, acked: &[(NodeId, u64)]) {
         let has_accepted = |idx: NodeIdx| acked.iter().any(|(id, _)| *id == self.nodes[idx].id);
         let is_confirmed = self.witnesses().any(|idx| has_accepted(idx) && self.is_intact_member(idx));
-        let has_newest_remaining_data = self.witnesses().all(|idx| has_accepted(idx) && self.says_intact(idx).is_some());
+        let has_newest_remaining_data =
+            self.witnesses().all(|idx| has_accepted(idx) && self.says_intact(idx).is_some());
         if self.in_sync.has_started && (is_confirmed || has_newest_remaining_data) {
             if !is_confirmed {
                 let text = "No member of the in-sync set is guaranteed to have all acknowledged writes. This \
@@ -184,7 +186,7 @@ impl Machine {
                 log(cx, LogLevel::Warning, text.to_owned());
             }
             if let Some(master) = &mut self.in_sync.as_master {
-            master.has_newest_remaining_data = true;
+                master.has_newest_remaining_data = true;
             }
             self.in_sync.is_confirmed = is_confirmed;
             self.todo.update_state = true;

@@ -8,7 +8,7 @@ use crate::id::NodeId;
 use crate::in_sync::SetStamp;
 use crate::machine::node::NodeIdx;
 use crate::machine::send::PongRecipients;
-use crate::machine::{Cx, LinkId, LogLevel, Machine, MasterLink, DatasetOrigin, log};
+use crate::machine::{Cx, DatasetOrigin, LinkId, LogLevel, Machine, MasterLink, log};
 use crate::roster::STEP_MAX_MS;
 use crate::wire::{Heartbeat, ShortMessage};
 
@@ -232,6 +232,7 @@ impl Machine {
         }
         let silent_run = self.master_silent_ms().and(self.in_sync.watch.beat).and_then(|(run, _)| run);
         let predecessor = Some(Predecessor { id: self.nodes[old].id, silent_run });
-        (self.in_sync.watch, self.in_sync.is_intact) = (MasterMonitor { predecessor, ..MasterMonitor::default() }, true);
+        (self.in_sync.watch, self.in_sync.is_intact) =
+            (MasterMonitor { predecessor, ..MasterMonitor::default() }, true);
     }
 }

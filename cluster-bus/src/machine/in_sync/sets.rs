@@ -9,7 +9,7 @@
 
 use super::PeerState;
 use crate::id::{Epoch, NodeId};
-use crate::in_sync::{InSyncSet, VotePledge, SetStamp};
+use crate::in_sync::{InSyncSet, SetStamp, VotePledge};
 use crate::machine::node::NodeIdx;
 use crate::machine::{Cx, LinkId, Machine};
 use crate::wire::{Extension, Header, Heartbeat};

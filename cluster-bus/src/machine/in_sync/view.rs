@@ -105,7 +105,7 @@ impl Machine {
         let warning = self.in_sync_warning(cx.steady_ms);
         if warning != self.in_sync.logged_warning {
             if let Some(text) = &warning {
-            log(cx, LogLevel::Warning, text.clone());
+                log(cx, LogLevel::Warning, text.clone());
             }
             self.in_sync.logged_warning = warning;
         }

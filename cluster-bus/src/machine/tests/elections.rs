@@ -12,8 +12,11 @@ pub(super) fn with_replica() -> Cluster {
 
 impl Cluster {
     fn set_link(&mut self, at: usize, master_link: MasterLink) {
-        let facts =
-            ReplicationStatus { master_link, provenance: DatasetOrigin::Copy, ..ReplicationStatus::default() };
+        let facts = ReplicationStatus {
+            master_link,
+            provenance: DatasetOrigin::Copy,
+            ..ReplicationStatus::default()
+        };
         self.call(at, |m, cx| m.step(cx, Event::Replication(facts)));
     }
 
@@ -286,8 +289,12 @@ fn a_replica_replaces_a_new_master_that_it_has_never_reached() {
         cluster.replica_of(replica, 0);
     }
     let master_link = MasterLink::Up { last_interaction_ms: cluster.now_ms };
-    let facts =
-        ReplicationStatus { repl_offset: 90, master_link, provenance: DatasetOrigin::Copy, ..Default::default() };
+    let facts = ReplicationStatus {
+        repl_offset: 90,
+        master_link,
+        provenance: DatasetOrigin::Copy,
+        ..Default::default()
+    };
     cluster.call(4, |m, cx| m.step(cx, Event::Replication(facts)));
     cluster.remove(0, |link| Event::LinkDown { link });
     cluster.call(3, |m, cx| m.failover(cx, FailoverMode::Force)).unwrap();

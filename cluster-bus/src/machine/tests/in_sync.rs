@@ -1,7 +1,7 @@
 //! Synchronous shards: cases that the simulator has found.
 
 use super::*;
-use crate::{VotePledge, ReviewRound};
+use crate::{ReviewRound, VotePledge};
 
 /// Three masters, and node 3 as a member of the set of node 0.
 fn with_member() -> Cluster {
@@ -33,7 +33,8 @@ impl Cluster {
             false => MasterLink::Up { last_interaction_ms: self.now_ms },
             true => MasterLink::Never,
         };
-        let of_replica = ReplicationStatus { master_link, provenance: DatasetOrigin::Copy, ..Default::default() };
+        let of_replica =
+            ReplicationStatus { master_link, provenance: DatasetOrigin::Copy, ..Default::default() };
         let round = ReviewRound { now_ms: self.now_ms, ..ReviewRound::default() };
         self.call(0, |m, cx| m.review_replicas(cx, round, acked));
         for at in 0..self.machines.len() {
@@ -91,8 +92,11 @@ fn a_member_hears_its_master_after_a_month_without_beats() {
 fn a_pledge_ends_if_its_candidate_has_won_in_an_earlier_epoch() {
     let mut cluster = with_member();
     let winner = &cluster.machines[0];
-    let pledge =
-        VotePledge { shard: winner.me().shard, candidate: winner.my_id(), epoch: winner.current_epoch.next() };
+    let pledge = VotePledge {
+        shard: winner.me().shard,
+        candidate: winner.my_id(),
+        epoch: winner.current_epoch.next(),
+    };
     cluster.machines[1].obligations.add_pledge(pledge);
     cluster.serve(10);
     assert_eq!(
@@ -230,7 +234,8 @@ fn the_candidates_of_all_shards_win_one_after_the_other() {
 fn lose_candidate(mut cluster: Cluster, voters: &[usize]) -> Cluster {
     cluster.stop(3);
     let lost = &cluster.machines[3];
-    let pledge = VotePledge { shard: lost.me().shard, candidate: lost.my_id(), epoch: lost.current_epoch.next() };
+    let pledge =
+        VotePledge { shard: lost.me().shard, candidate: lost.my_id(), epoch: lost.current_epoch.next() };
     for &voter in voters {
         cluster.machines[voter].current_epoch = pledge.epoch;
         cluster.machines[voter].obligations.add_pledge(pledge);
@@ -281,7 +286,8 @@ fn the_lost_candidate_of_an_asynchronous_shard_does_not_block_later_elections() 
     cluster.serve(10);
     cluster.stop(4);
     let lost = &cluster.machines[4];
-    let pledge = VotePledge { shard: lost.me().shard, candidate: lost.my_id(), epoch: lost.current_epoch.next() };
+    let pledge =
+        VotePledge { shard: lost.me().shard, candidate: lost.my_id(), epoch: lost.current_epoch.next() };
     for voter in &mut cluster.machines[..3] {
         voter.current_epoch = pledge.epoch;
         voter.obligations.add_pledge(pledge);

@@ -76,7 +76,9 @@ fn a_winner_gets_no_lease_between_the_reelection_and_its_announcement() {
 
 #[test]
 fn a_master_stands_for_its_lease_unless_it_shuts_down() {
-    for (is_leaving, cause) in [(false, Some(ElectionCause::Opposed(ReelectionReason::GetLease))), (true, None)] {
+    for (is_leaving, cause) in
+        [(false, Some(ElectionCause::Opposed(ReelectionReason::GetLease))), (true, None)]
+    {
         let mut cluster = after_election(&[], false, false);
         cluster.machines[MASTER].set_leaving(is_leaving);
         cluster.filter = Some(Box::new(|from, _, message| from != WINNER && message.body != Body::AuthAck));

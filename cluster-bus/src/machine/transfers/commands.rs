@@ -67,14 +67,15 @@ impl Machine {
         if self.transfers.position(&transfer.name).is_some() {
             return Err(CommandError::AlreadyImporting);
         }
-        let check = if transfer.stage.is_source_side() { Machine::check_export } else { Machine::check_import };
+        let check =
+            if transfer.stage.is_source_side() { Machine::check_export } else { Machine::check_import };
         check(self, &transfer.slots, &transfer.peer)?;
         if transfer.slots.iter().any(|slot| self.transfers.of_slot(slot).is_some()) {
             return Err(CommandError::EarlierMigration);
         }
         if transfer.stage.is_source_side() {
             for slot in transfer.slots.iter() {
-            self.slots.imported.remove(&slot);
+                self.slots.imported.remove(&slot);
             }
         } else {
             // nodes.conf must record the import before any of its keys reach the data files.

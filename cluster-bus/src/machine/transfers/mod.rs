@@ -259,7 +259,10 @@ impl Machine {
                 Released => debug_assert!(entry.is_held, "the slots of {transfer} are served"),
                 _ => {}
             }
-            debug_assert!(!entry.is_held || stage.is_source_side() && stage != Exporting, "{transfer} is held");
+            debug_assert!(
+                !entry.is_held || stage.is_source_side() && stage != Exporting,
+                "{transfer} is held"
+            );
             debug_assert!(!entry.is_answered || matches!(stage, Prepared | Taken), "{transfer} would claim");
             debug_assert!(!entry.has_source_left || stage == Taken, "the source has left {transfer}");
         }
@@ -289,7 +292,7 @@ impl Machine {
             self.transfers.entries[at].transfer.peer = self.nodes[peer].id;
         }
         if let Some(stage) = next {
-        self.set_stage(cx, at, stage);
+            self.set_stage(cx, at, stage);
         }
     }
 
@@ -314,7 +317,7 @@ impl Machine {
         if has_stock_peer {
             // Redis and Valkey do not report when they stop claiming the slots.
             for slot in slots.iter() {
-            self.defend(cx, slot);
+                self.defend(cx, slot);
             }
         }
         self.current_epoch = self.max_epoch().next();

@@ -169,7 +169,7 @@ impl Machine {
                 let links: Vec<LinkId> =
                     self.members_behind().filter_map(|idx| self.nodes[idx].inbound).collect();
                 for link in links {
-                self.send_heartbeat(cx, link, Heartbeat::Ping);
+                    self.send_heartbeat(cx, link, Heartbeat::Ping);
                 }
             }
             (Stage::Released, None | Some((_, Stage::Abandoned, true, _))) if are_senders => {
@@ -201,7 +201,13 @@ impl Machine {
     }
 
     /// Infers the outcome from the slot claims of a Redis or Valkey peer, after the migration's connection has closed.
-    fn process_stock_peer_claims(&mut self, cx: &mut Cx<'_>, at: usize, sender: NodeIdx, header: &Header<'_>) {
+    fn process_stock_peer_claims(
+        &mut self,
+        cx: &mut Cx<'_>,
+        at: usize,
+        sender: NodeIdx,
+        header: &Header<'_>,
+    ) {
         let entry = &self.transfers.entries[at];
         let is_recent =
             entry.disconnected_ms.is_some_and(|since_ms| cx.steady_ms - since_ms >= CLOSE_ARRIVES_MS);

@@ -130,7 +130,7 @@ impl Machine {
                 .iter_mut()
                 .filter(|entry| is_alone && entry.transfer.stage == Stage::Prepared);
             for entry in prepared {
-            entry.transfer.stage = Stage::Importing;
+                entry.transfer.stage = Stage::Importing;
             }
             self.inherit_transfers(cx);
         }

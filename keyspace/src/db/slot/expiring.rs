@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use super::{SlotExtras, SlotData};
+use super::{SlotData, SlotExtras};
 use crate::entry::Entry;
 use crate::hash::hash;
 use crate::table::{END, Item, POSITION_BITS, position};
@@ -115,7 +115,7 @@ impl SlotData {
         }
         for entry in found {
             if let Some(marks) = &mut marks {
-            marks.mark(entry.key());
+                marks.mark(entry.key());
             }
             visit(entry);
         }

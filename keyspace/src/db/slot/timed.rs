@@ -4,7 +4,7 @@
 
 use std::ops::{Deref, DerefMut};
 
-use super::{EntryMut, SlotExtras, SlotData};
+use super::{EntryMut, SlotData, SlotExtras};
 use crate::entry::{Entry, Ref, RefMut};
 use crate::object::{Object, Packing, Type};
 use crate::table::Item;

@@ -74,7 +74,7 @@ impl Segment {
     fn own(&mut self) -> &mut [u8] {
         let bytes = Arc::make_mut(&mut self.bytes);
         if let Some(changes) = self.changes.take() {
-        apply(&changes, bytes);
+            apply(&changes, bytes);
         }
         bytes
     }
@@ -82,7 +82,7 @@ impl Segment {
     fn contents(&self) -> Cow<'_, [u8]> {
         let mut bytes = Cow::Borrowed(&**self.bytes);
         if let Some(changes) = &self.changes {
-        apply(changes, bytes.to_mut());
+            apply(changes, bytes.to_mut());
         }
         bytes
     }
@@ -197,10 +197,12 @@ impl Bitmap {
         let bytes = match &mut self.0 {
             Repr::Small(bytes) => Some(bytes),
             // Only the last segment can be small enough to share a page with other blocks.
-            Repr::Large(segments) => segments.last_mut().and_then(|last| defragmenter.shared(&mut last.bytes)),
+            Repr::Large(segments) => {
+                segments.last_mut().and_then(|last| defragmenter.shared(&mut last.bytes))
+            }
         };
         if let Some(bytes) = bytes {
-        defragmenter.bytes(bytes);
+            defragmenter.bytes(bytes);
         }
     }
 }

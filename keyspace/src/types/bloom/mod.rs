@@ -46,7 +46,11 @@ impl GrowthPolicy {
 
     /// Returns the option flags, as serialized in RDB files and BF.SCANDUMP headers.
     pub fn options(self) -> u32 {
-        if self.is_scaling { GrowthPolicy::OPTIONS } else { GrowthPolicy::OPTIONS | GrowthPolicy::NON_SCALING }
+        if self.is_scaling {
+            GrowthPolicy::OPTIONS
+        } else {
+            GrowthPolicy::OPTIONS | GrowthPolicy::NON_SCALING
+        }
     }
 
     pub fn from_options(options: u64, expansion: u64) -> Option<GrowthPolicy> {
@@ -145,8 +149,8 @@ impl BloomValue {
             return Err(FilterFull::NonScaling);
         }
         let capacity = last.shape.capacity.saturating_mul(self.growth.expansion.into());
-        let next =
-            LayerParams::new(capacity, last.shape.error_rate * 0.5).filter(|_| earlier.len() + 1 < LAYERS_MAX);
+        let next = LayerParams::new(capacity, last.shape.error_rate * 0.5)
+            .filter(|_| earlier.len() + 1 < LAYERS_MAX);
         Err(next.map_or(FilterFull::Exhausted, FilterFull::NeedsLayer))
     }
 
@@ -192,6 +196,8 @@ impl ValueType for BloomValue {
             defragmenter.vec(&mut layers);
             self.layers = layers.into();
         });
-        defragmenter.indices(self.layers.len(), |defragmenter, index| self.layers[index].bitmap.defragment(defragmenter));
+        defragmenter.indices(self.layers.len(), |defragmenter, index| {
+            self.layers[index].bitmap.defragment(defragmenter)
+        });
     }
 }

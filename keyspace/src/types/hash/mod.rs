@@ -204,7 +204,9 @@ impl ValueType for HashValue {
 impl FromPack for HashValue {
     fn from_pack(packing: Packing, bytes: PackBytes) -> Self {
         if packing == Packing::TimedHash {
-            return HashValue { repr: Repr::Timed(Box::new(TimedHash::FlatRecords(TimedFlat::from_pack(bytes)))) };
+            return HashValue {
+                repr: Repr::Timed(Box::new(TimedHash::FlatRecords(TimedFlat::from_pack(bytes)))),
+            };
         }
         HashValue::plain(PlainHash::from_pack(bytes))
     }

@@ -116,7 +116,9 @@ impl TimedHash {
     /// Returns the fields that have not expired.
     pub(super) fn live(&self, now_ms: i64) -> Box<dyn Iterator<Item = Field<'_>> + '_> {
         match self {
-            TimedHash::FlatRecords(flat) => Box::new(flat.iter().filter(move |field| !field.is_overdue(now_ms))),
+            TimedHash::FlatRecords(flat) => {
+                Box::new(flat.iter().filter(move |field| !field.is_overdue(now_ms)))
+            }
             TimedHash::Table(table) => table.live(now_ms),
         }
     }

@@ -71,7 +71,9 @@ impl ValueType for JsonValue {
     }
 
     fn defragment(&mut self, defragmenter: &mut Defragmenter) {
-        defragmenter.part(|defragmenter, from| self.0.defragment(defragmenter, from as usize).map(|next| next as u128));
+        defragmenter.part(|defragmenter, from| {
+            self.0.defragment(defragmenter, from as usize).map(|next| next as u128)
+        });
     }
 }
 

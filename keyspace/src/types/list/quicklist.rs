@@ -504,6 +504,7 @@ pub(super) fn remove_from_pack(pack: &mut Listpack, from: End, most: usize, text
 impl Quicklist {
     pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         defragmenter.once(|defragmenter| defragmenter.deque(&mut self.nodes));
-        defragmenter.indices(self.nodes.len(), |defragmenter, index| self.nodes[index].defragment(defragmenter));
+        defragmenter
+            .indices(self.nodes.len(), |defragmenter, index| self.nodes[index].defragment(defragmenter));
     }
 }

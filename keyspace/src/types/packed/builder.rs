@@ -90,8 +90,9 @@ impl<const PARTS: usize> Builder<PARTS> {
         for &end in ends {
             let first = kept.len();
             for place in &self.places[start..end] {
-                let is_same =
-                    |other: &RecordOffset| other.hash == place.hash && self.record(other).1 == self.record(place).1;
+                let is_same = |other: &RecordOffset| {
+                    other.hash == place.hash && self.record(other).1 == self.record(place).1
+                };
                 if !kept[first..].iter().any(is_same) {
                     kept.push(*place);
                 }

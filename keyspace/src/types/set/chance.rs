@@ -5,7 +5,7 @@ use crate::types::flat::FlatRecords;
 use crate::types::intset::Intset;
 use crate::types::listpack::Element;
 use crate::types::random::{Selection, distinct_indices};
-use crate::types::{Limits, ExpiringFields};
+use crate::types::{ExpiringFields, Limits};
 use std::collections::BTreeSet;
 
 /// If SPOP removes at least this many times as many members as it keeps, the set is rebuilt from the kept members.

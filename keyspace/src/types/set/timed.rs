@@ -3,7 +3,7 @@
 use super::{Members, MembersRepr, Repr, SetValue};
 use crate::types::hash::{HashValue, LiveFields, Pair};
 use crate::types::listpack::Element;
-use crate::types::{Limits, ExpiringFields};
+use crate::types::{ExpiringFields, Limits};
 
 /// Returns the encoding limits for the hash that backs a set.
 pub(super) fn of_fields(limits: &Limits) -> Limits {

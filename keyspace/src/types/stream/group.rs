@@ -195,7 +195,10 @@ impl Group {
     }
 
     /// Returns the pending entries in a range, in order. The range can be empty.
-    pub fn pending_in(&self, ids: RangeInclusive<StreamId>) -> impl Iterator<Item = (StreamId, &PendingEntry)> {
+    pub fn pending_in(
+        &self,
+        ids: RangeInclusive<StreamId>,
+    ) -> impl Iterator<Item = (StreamId, &PendingEntry)> {
         self.pending.range(ids)
     }
 
@@ -401,9 +404,10 @@ impl Group {
         }
         let next_rank = match index {
             0 => self.pending.defragment_leaf(defragmenter, rank),
-            1 | 2 => {
-                self.queue.as_mut().and_then(|queue| queue.sets_mut()[index - 1].defragment_leaf(defragmenter, rank))
-            }
+            1 | 2 => self
+                .queue
+                .as_mut()
+                .and_then(|queue| queue.sets_mut()[index - 1].defragment_leaf(defragmenter, rank)),
             _ => self.consumers.get_mut(index - FIRST_CONSUMER)?.as_mut().and_then(|consumer| {
                 if rank == 0 {
                     defragmenter.bytes(&mut consumer.name);

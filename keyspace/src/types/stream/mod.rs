@@ -27,7 +27,7 @@ pub use read::{AutoClaimOptions, AutoClaimResult, ClaimOptions, ClaimOutcome, De
 pub use references::{AcksByGroup, ReferencePolicy, TrimResult};
 
 use super::{Corrupt, Limits};
-use crate::defragmenter::{MAX_TREE_LEN, Defragmenter};
+use crate::defragmenter::{Defragmenter, MAX_TREE_LEN};
 use crate::types::listpack::Listpack;
 use crate::types::value_type::ValueType;
 use names::NameMap;
@@ -253,8 +253,9 @@ impl ValueType for StreamValue {
             defragmenter.spend(number / 16);
             let group = groups.values_mut().take(MAX_TREE_LEN).nth(number)?;
             let group = if position == (0, 0) { defragmenter.boxed(group) } else { group };
-            let (number, (index, rank)) =
-                group.defragment_leaf(defragmenter, position).map_or((number + 1, (0, 0)), |next| (number, next));
+            let (number, (index, rank)) = group
+                .defragment_leaf(defragmenter, position)
+                .map_or((number + 1, (0, 0)), |next| (number, next));
             Some((number as u128) << 96 | (index as u128) << 64 | rank as u128)
         });
     }

@@ -324,7 +324,10 @@ fn claiming() {
     assert_eq!(claim(&mut stream, 9, ClaimOptions { force: true, ..plain }), ClaimOutcome::Left);
     stream.delete_all(&[id(2, 0)]);
     let gone = DeletedEntry { owner: Some(b"alice".to_vec()), delivery_time_ms: 100, delivery_count: 1 };
-    assert_eq!(claim(&mut stream, 2, ClaimOptions { min_idle_ms: 5000, ..plain }), ClaimOutcome::DeletedEntry(gone));
+    assert_eq!(
+        claim(&mut stream, 2, ClaimOptions { min_idle_ms: 5000, ..plain }),
+        ClaimOutcome::DeletedEntry(gone)
+    );
     let owners: Vec<_> = pending(&stream).into_iter().map(|(id, owner, ..)| (id, owner)).collect();
     assert_eq!(owners, [(1, "bob".to_string()), (4, "bob".to_string())]);
     assert_eq!(stream.group(b"g").unwrap().consumer(b"alice").unwrap().pending_len(), 0);
@@ -406,7 +409,8 @@ fn pending_entries_are_shared_with_a_clone_and_otherwise_moved_by_defragmentatio
     let (mut from, mut moved) = (Some(crate::defragmenter::ResumePoint::default()), 0);
     while let Some(bookmark) = from {
         let before = addresses(&stream);
-        from = Defragmenter::new(|_| true, 300).value(bookmark, |defragmenter| stream.defragment(defragmenter));
+        from =
+            Defragmenter::new(|_| true, 300).value(bookmark, |defragmenter| stream.defragment(defragmenter));
         let in_step = moved_since(before, &stream);
         assert!(in_step < 3_000, "{in_step}");
         moved += in_step;

@@ -8,8 +8,8 @@ pub use view::StringRef;
 
 use super::object::{Object, ValueType};
 use super::{counted, grow_for, growing};
-use crate::dictionary::CompressedString;
 use crate::defragmenter::Defragmenter;
+use crate::dictionary::CompressedString;
 use std::borrow::Cow;
 
 #[derive(Clone, Debug)]

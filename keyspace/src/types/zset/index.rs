@@ -8,8 +8,8 @@
 //!  bucket   │ entry │ entry │ entry │ entry │ entry │ entry │ entry │ overflow │      one cache line
 //! ```
 
-use crate::linear::{bucket_of, depth_of, reversed};
 use crate::defragmenter::Defragmenter;
+use crate::linear::{bucket_of, depth_of, reversed};
 use crate::prefetch::prefetch;
 use crate::types::segments::Segments;
 

@@ -20,8 +20,8 @@ pub use range::{LexBound, LexRange, ScoreRange};
 use super::pairs::{Pairs, check_unique};
 use super::random::{at_indices, distinct_indices};
 use super::{Corrupt, Limits};
-use crate::hash::hash;
 use crate::defragmenter::Defragmenter;
+use crate::hash::hash;
 use crate::types::bytes::PackBytes;
 use crate::types::listpack::{Element, Listpack, MAX_SAFE_BYTES};
 use crate::types::object::Packing;
@@ -29,7 +29,7 @@ use crate::types::value_type::{FromPack, ValueType};
 use std::borrow::Cow;
 use std::fmt;
 use std::ops::Range;
-use tree::{ElementBound, Bound, MemberLocation, Tree};
+use tree::{Bound, ElementBound, MemberLocation, Tree};
 
 #[derive(Clone, Debug)]
 pub struct ZSetValue {

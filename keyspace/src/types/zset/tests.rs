@@ -62,7 +62,12 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-fn add(model: &mut Model, member: Vec<u8>, score: f64, options: AddOptions) -> Result<AddOutcome, NotANumber> {
+fn add(
+    model: &mut Model,
+    member: Vec<u8>,
+    score: f64,
+    options: AddOptions,
+) -> Result<AddOutcome, NotANumber> {
     let Some(&present) = model.0.get(&member) else {
         if options.xx {
             return Ok(AddOutcome::Skipped);

@@ -342,7 +342,8 @@ impl Tree {
 
     /// Inserts a member into its leaf. If the member is already indexed, `was_in` is the leaf that the index points to.
     fn put_in(&mut self, score: f64, hash: u32, member: Member<'_>, was_in: Option<LeafId>) {
-        let place = self.locate(&ElementBound(score, member.bytes())).unwrap_or_else(|| self.add_first_leaf());
+        let place =
+            self.locate(&ElementBound(score, member.bytes())).unwrap_or_else(|| self.add_first_leaf());
         let id = self.branches[place.branch].leaves[place.slot];
         self.leaves.get_mut(id).insert(place.offset, score, hash, member);
         match was_in {
@@ -381,7 +382,12 @@ impl Tree {
 
     /// Whether a member keeps its position in the leaf with a new score. This is the case for most small
     /// changes.
-    fn stays_in_place(&self, MemberLocation { leaf, offset, .. }: MemberLocation, score: f64, member: &[u8]) -> bool {
+    fn stays_in_place(
+        &self,
+        MemberLocation { leaf, offset, .. }: MemberLocation,
+        score: f64,
+        member: &[u8],
+    ) -> bool {
         let leaf = self.leaves.get(leaf);
         let at = ElementBound(score, member);
         offset > 0
@@ -591,10 +597,9 @@ impl Tree {
                 branch_len += leaf.len();
                 for offset in 0..leaf.len() {
                     let (score, member) = (leaf.score(offset), leaf.member(offset));
-                    assert!(
-                        last.as_ref()
-                            .is_none_or(|(before, held)| ElementBound(score, member).is_before(*before, || held))
-                    );
+                    assert!(last.as_ref().is_none_or(|(before, held)| {
+                        ElementBound(score, member).is_before(*before, || held)
+                    }));
                     last = Some((score, member.to_vec()));
                     let hash = leaf.hash(offset);
                     let entries = self.index.find(hash).filter(|&held| held == id).count();

@@ -87,7 +87,9 @@ impl Dialect {
         !lacking.any(|(row, new, _)| match *new {
             Condition::Always => true,
             Condition::Argument(at, new) => is_one_of(word(at), new),
-            Condition::Options(at, new) => options(row, words.clone().skip(at)).any(|word| is_one_of(word, new)),
+            Condition::Options(at, new) => {
+                options(row, words.clone().skip(at)).any(|word| is_one_of(word, new))
+            }
             Condition::OtherKeyword => !is_one_of(word(2), &["FIELDS"]),
             Condition::AfterFields(width) => {
                 let mut list = words.clone().skip(2).skip_while(|word| !is_one_of(word, &["FIELDS"])).skip(1);

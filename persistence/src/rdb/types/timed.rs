@@ -12,7 +12,11 @@ pub(super) const EXPIRY_LIMIT_MS: u64 = 1 << 48;
 
 /// Appends fields in Redis' format: the earliest expiry, a count, then each field's expiry followed by the output of
 /// `append`. A field's expiry is stored as its offset from the earliest plus 1, or 0 if it does not expire.
-pub(super) fn encode(out: &mut StreamingBuffer<'_, '_>, fields: &HashValue, append: impl Fn(&mut Vec<u8>, Field<'_>)) {
+pub(super) fn encode(
+    out: &mut StreamingBuffer<'_, '_>,
+    fields: &HashValue,
+    append: impl Fn(&mut Vec<u8>, Field<'_>),
+) {
     // Valkey allows times that this format cannot represent.
     let fitted = |at_ms: i64| at_ms.clamp(1, EXPIRY_LIMIT_MS as i64 - 1);
     let first_ms = fitted(fields.first_expiry_ms().unwrap_or(0));

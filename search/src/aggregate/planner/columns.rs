@@ -1,12 +1,12 @@
 //! Assigns a column to each property, and decides whether to read it from the index or from the key.
 
-use crate::aggregate::inputs::{IndexSource, KeySource, Inputs, KeyInput};
+use crate::aggregate::inputs::{IndexSource, Inputs, KeyInput, KeySource};
 use crate::aggregate::needs::FirstUse;
 use crate::aggregate::syntax::bare;
 use crate::aggregate::table::Column;
 use crate::aggregate::top::SortKey;
 use crate::arguments::{Args, Cursor};
-use crate::definition::{Definition, KeyType, FieldKind, Location};
+use crate::definition::{Definition, FieldKind, KeyType, Location};
 use crate::error::Error;
 use crate::limits;
 use std::collections::BTreeMap;
@@ -62,8 +62,9 @@ impl<'a> Columns<'a> {
         if self.is_grouped {
             return Err(Error::LoadAfterGroups);
         }
-        self.add(column)
-            .inspect(|&column| self.inputs.from_key.push(KeyInput { column, from, need: FirstUse::default() }))
+        self.add(column).inspect(|&column| {
+            self.inputs.from_key.push(KeyInput { column, from, need: FirstUse::default() })
+        })
     }
 
     /// Returns the column in which APPLY stores a property.

@@ -5,8 +5,8 @@ mod reduce;
 
 use super::groups::Grouping;
 use super::inputs::{IndexSource, KeySource};
-use super::stage::{StageEnd, Stage, Step};
-use super::syntax::{Clause, ReduceClause, AggregateArgs, alias, bare};
+use super::stage::{Stage, StageEnd, Step};
+use super::syntax::{AggregateArgs, Clause, ReduceClause, alias, bare};
 use super::table::Column;
 use super::top::{Selection, SortKey};
 use super::{Aggregation, needs};
@@ -105,7 +105,7 @@ impl<'a> Planner<'a> {
     fn begin(&mut self, request: &'a Request, syntax: &AggregateArgs<'a>) -> Result<(), Error> {
         for (place, to) in request.query.similarities().enumerate() {
             if let Some(name) = &to.alias {
-            self.show(name, IndexSource::Distance(place))?;
+                self.show(name, IndexSource::Distance(place))?;
             }
         }
         if syntax.adds_scores {
@@ -144,7 +144,10 @@ impl<'a> Planner<'a> {
 
     fn sort_by(&mut self, input: IndexSource, end: usize) -> Result<(), Error> {
         let column = self.columns.add_from_index(Column::Hidden, input)?;
-        self.end_stage(StageEnd::Select(Selection::first(end, vec![SortKey { column, is_descending: false }])))
+        self.end_stage(StageEnd::Select(Selection::first(
+            end,
+            vec![SortKey { column, is_descending: false }],
+        )))
     }
 
     fn add(&mut self, clause: &Clause<'_>) -> Result<(), Error> {

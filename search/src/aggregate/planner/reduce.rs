@@ -1,7 +1,7 @@
 //! Parses the arguments of a REDUCE clause.
 
 use super::columns::Columns;
-use crate::aggregate::reducers::{Reducer, PickOutput};
+use crate::aggregate::reducers::{PickOutput, Reducer};
 use crate::aggregate::syntax::{ReduceClause, bare};
 use crate::aggregate::table::Column;
 use crate::aggregate::top::{Selection, SortKey};

@@ -91,7 +91,7 @@ fn config_set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     apply::replace(cx, cx.proof(), old, new, reactions)
         .map_err(|failure| failed(failure.name.as_bytes(), &failure.reason))?;
     if let Some(warning) = &warning {
-    os::log::warning(warning);
+        os::log::warning(warning);
     }
     cx.reply.ok();
     Ok(())

@@ -70,7 +70,8 @@ const SUBCOMMANDS: &[DebugSubcommand] = &[
 fn debug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let name = args.bytes()?;
     let found = SUBCOMMANDS.iter().find(|subcommand| {
-        subcommand.name.as_bytes().eq_ignore_ascii_case(name) && (subcommand.args.0..=subcommand.args.1).contains(&args.left())
+        subcommand.name.as_bytes().eq_ignore_ascii_case(name)
+            && (subcommand.args.0..=subcommand.args.1).contains(&args.left())
     });
     match found {
         Some(subcommand) => (subcommand.run)(cx, args),

@@ -30,7 +30,12 @@ struct Section {
 
 type Write = fn(&mut Text, &Source<'_>);
 
-const fn section(names: &'static [&'static str], shown: SectionLevel, title: &'static str, write: Write) -> Section {
+const fn section(
+    names: &'static [&'static str],
+    shown: SectionLevel,
+    title: &'static str,
+    write: Write,
+) -> Section {
     Section { names, shown, title, write }
 }
 

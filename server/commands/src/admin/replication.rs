@@ -6,7 +6,7 @@ use os::log;
 use persistence::{Dialect, Fork};
 use protocol::number::{parse_i64, parse_u64};
 use replication::{FailoverPlan, Master, Replication};
-use session::{AofRequirement, ReplicaHandshake, ConnRequest, ClientView, Wait};
+use session::{AofRequirement, ClientView, ConnRequest, ReplicaHandshake, Wait};
 use std::sync::atomic::Ordering;
 use threads::Loading;
 
@@ -154,9 +154,11 @@ fn check_role_is_known(cx: &Cx<'_>, replica: &str) -> HandlerResult {
 fn check_has_all_writes(cx: &Cx<'_>, node_id: Option<&str>) -> HandlerResult {
     let replica = node_id.and_then(|id| cluster_bus::NodeId::parse(id.as_bytes()));
     match cx.server.cluster.as_ref().zip(replica) {
-        Some((cluster, id)) if cluster.view(|machine| machine.must_refuse_full_sync(&id)) => Err(ReplyError::fixed(
-            "NOMASTERLINK Can't SYNC: this master may lack acknowledged writes that the replica has",
-        )),
+        Some((cluster, id)) if cluster.view(|machine| machine.must_refuse_full_sync(&id)) => {
+            Err(ReplyError::fixed(
+                "NOMASTERLINK Can't SYNC: this master may lack acknowledged writes that the replica has",
+            ))
+        }
         _ => Ok(()),
     }
 }
@@ -439,9 +441,9 @@ fn capability(handshake: &mut ReplicaHandshake, name: &[u8]) {
         _ if name == replication::PERSISTS_NOTHING.as_bytes() => handshake.persists_nothing = true,
         _ if name == replication::READS_RDB_17.as_bytes() => handshake.dialect = Some(Dialect::Redis812),
         _ => {
-        if let Some(module) = protocol::Module::named(name) {
-        handshake.modules.insert(module);
-        }
+            if let Some(module) = protocol::Module::named(name) {
+                handshake.modules.insert(module);
+            }
         }
     }
 }
@@ -500,7 +502,12 @@ fn wait_deadline_ms(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<Option<i64>, Rep
     deadline(timeout_ms, cx.real_ms())
 }
 
-fn wait_for_replicas(cx: &mut Cx<'_>, replicas: i64, deadline_ms: Option<i64>, disks: Option<AofRequirement>) {
+fn wait_for_replicas(
+    cx: &mut Cx<'_>,
+    replicas: i64,
+    deadline_ms: Option<i64>,
+    disks: Option<AofRequirement>,
+) {
     // Requesting acks grows the log. Skip it while writes are paused, because a failover may be waiting for a replica
     // to reach the end of the log.
     if !cx.batch.writes_paused {

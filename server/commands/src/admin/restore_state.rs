@@ -119,7 +119,12 @@ fn remove_note(cx: &Cx<'_>) -> bool {
 fn check_may_claim(cx: &Cx<'_>) -> HandlerResult {
     let words = ArgVec::from_iter([&b"RESTORE-STATE"[..], b"CLAIM", b"", b"0"]);
     let claim = command_table::table().original(b"restore-state").and_then(|all| all.subcommand(b"claim"));
-    permissions::check_permission_now(cx.server, cx.session, claim.ok_or(ReplyError::SYNTAX)?, words.as_argv())
+    permissions::check_permission_now(
+        cx.server,
+        cx.session,
+        claim.ok_or(ReplyError::SYNTAX)?,
+        words.as_argv(),
+    )
 }
 
 fn propagate(cx: &mut Cx<'_>, note: Option<&[u8]>) {

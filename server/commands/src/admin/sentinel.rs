@@ -27,7 +27,8 @@ fn refused(error: CommandError) -> ReplyError {
 
 /// Replies with OK if the new state was saved.
 fn reply_saved(cx: &mut Cx<'_>, saved: Result<(), ConfigSaveError>) -> HandlerResult {
-    saved.map_err(|ConfigSaveError| ReplyError::fixed("ERR Failed to save config file. Check server logs."))?;
+    saved
+        .map_err(|ConfigSaveError| ReplyError::fixed("ERR Failed to save config file. Check server logs."))?;
     cx.reply.ok();
     Ok(())
 }

@@ -72,7 +72,7 @@ fn trimslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if cx.settings.cluster_enabled {
         for slot in slots {
             if let Some(migrations) = &cx.server.migrations {
-            migrations.note_flush(Some(slot));
+                migrations.note_flush(Some(slot));
             }
             cx.server.data.delete_slot(slot);
         }

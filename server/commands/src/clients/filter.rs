@@ -4,7 +4,7 @@ use crate::common::prelude::*;
 use acl::User;
 use config::Identity;
 use protocol::number::parse_i64;
-use session::{ClientType, Session, ClientView};
+use session::{ClientType, ClientView, Session};
 use std::sync::Arc;
 
 /// All client flag letters in Redis and Valkey.

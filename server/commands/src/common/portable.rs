@@ -2,7 +2,7 @@
 
 use super::prelude::*;
 use keyspace::types::number::{append_double, parse_double_bound};
-use protocol::request::{Limits, RequestParser, ParseStep};
+use protocol::request::{Limits, ParseStep, RequestParser};
 use protocol::{ArgVec, Argv};
 
 /// Whether `text` is a number or range bound that only servers using `strtod` accept: it is hexadecimal or empty, or

@@ -5,7 +5,7 @@ use super::commit::shows_data;
 use super::indexes::awaits_backlog;
 use super::refusal::{close_http, is_http};
 use super::{
-    Batch, ServerConditions, Executor, Invocation, Outcome, Replies, SpecialAccess, foreign_indexes, queue,
+    Batch, Executor, Invocation, Outcome, Replies, ServerConditions, SpecialAccess, foreign_indexes, queue,
 };
 use command_table::{Command, Flags, SlotTarget, table};
 use node::{Server, ServiceLevel};
@@ -226,8 +226,18 @@ fn check(
     let evicted = Cell::default();
     let is_out_of_memory = Cell::default();
     let asking = session.is(SessionFlags::ASKING);
-    let checked =
-        CheckContext { server, batch, session, command, flags, argv, target, asking, evicted, is_out_of_memory };
+    let checked = CheckContext {
+        server,
+        batch,
+        session,
+        command,
+        flags,
+        argv,
+        target,
+        asking,
+        evicted,
+        is_out_of_memory,
+    };
     let verdict = checks::all(&checked).map(|()| checked.is_out_of_memory.get());
     if let Some(mut evicted) = checked.evicted.take() {
         // The invalidation messages must come before the reply, because the client may have cached the

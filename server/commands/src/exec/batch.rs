@@ -92,8 +92,10 @@ impl Batch {
         conditions.set(ServerConditions::READ_ONLY, is_replica && settings.replica_read_only);
         conditions.set(ServerConditions::LOADING, loading != Loading::No);
         let routing = server.cluster.as_ref().map(|cluster| cluster.routing());
-        conditions
-            .set(ServerConditions::HOLDS_SLOTS, routing.as_ref().is_some_and(|routing| !routing.held.is_empty()));
+        conditions.set(
+            ServerConditions::HOLDS_SLOTS,
+            routing.as_ref().is_some_and(|routing| !routing.held.is_empty()),
+        );
         let mut sees_expired = SessionFlags::MASTER | SessionFlags::AOF_REPLAY;
         sees_expired.set(SessionFlags::IMPORT_SOURCE, settings.import_mode && !is_replica);
         let mut batch = Batch {
@@ -123,7 +125,8 @@ impl Batch {
     /// Returns this batch with the current settings, for the rest of a transaction that has changed them.
     fn with_current_settings(&self, server: &Server, now_ms: i64) -> Batch {
         let Batch { settings, run_calls, reply_limit, conditions, .. } = Batch::begin(server);
-        let of_settings = ServerConditions::MEMORY_LIMIT | ServerConditions::NEEDS_REPLICAS | ServerConditions::READ_ONLY;
+        let of_settings =
+            ServerConditions::MEMORY_LIMIT | ServerConditions::NEEDS_REPLICAS | ServerConditions::READ_ONLY;
         let conditions = (self.conditions - of_settings) | (conditions & of_settings);
         let access = AccessClock::new(&settings, now_ms);
         Batch { now_ms, settings, run_calls, reply_limit, conditions, access, ..self.clone() }
@@ -144,7 +147,8 @@ impl Batch {
     fn update_conditions(&mut self, server: &Server) {
         let is_stale = !self.settings.replica_serve_stale_data && server.replication.is_link_down();
         self.conditions.set(ServerConditions::STALE, is_stale);
-        self.conditions.set(ServerConditions::DISK_FAILED, server.disk.saves().refuses_writes(&self.settings));
+        self.conditions
+            .set(ServerConditions::DISK_FAILED, server.disk.saves().refuses_writes(&self.settings));
         self.update_pauses(server);
     }
 

@@ -5,7 +5,7 @@
 
 use crate::exec::route::check_unnamed_keys;
 use crate::exec::writes::{self, WriteRefusal, WriteSource};
-use crate::exec::{Batch, ServerConditions, queue, permissions};
+use crate::exec::{Batch, ServerConditions, permissions, queue};
 use acl::Context;
 use command_table::{Command, Flags, SlotTarget};
 use config::{Access, Identity};
@@ -45,8 +45,11 @@ struct Trigger {
 }
 
 const NORMAL_SESSION: SessionFlags = SessionFlags::AUTHENTICATED;
-const NEVER: Trigger =
-    Trigger { conditions: ServerConditions::empty(), session: SessionFlags::empty(), command: Flags::empty() };
+const NEVER: Trigger = Trigger {
+    conditions: ServerConditions::empty(),
+    session: SessionFlags::empty(),
+    command: Flags::empty(),
+};
 
 const fn server_is(conditions: ServerConditions) -> Trigger {
     Trigger { conditions, ..NEVER }

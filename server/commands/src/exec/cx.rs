@@ -1,13 +1,13 @@
 //! The context of a command handler: the client, the locked keys, the reply, and the server.
 
 use crate::exec::timer::Timer;
-use crate::exec::{Batch, ServerConditions, LaterBatches};
+use crate::exec::{Batch, LaterBatches, ServerConditions};
 use command_table::Command;
 use config::Settings;
 use node::Server;
 use os::data_clock;
 use protocol::{Argv, Reply, ReplyError};
-use session::{Conn, ExclusiveAccess, Session, SessionFlags, ClientView, Wait};
+use session::{ClientView, Conn, ExclusiveAccess, Session, SessionFlags, Wait};
 use stats::ThreadStats;
 use std::sync::Arc;
 use store::{AccessClock, Keys};
@@ -112,7 +112,12 @@ impl<'a> Cx<'a> {
         let (batch, later_batches) = self.later_batches.add(self.batch, self.server, self.now_ms);
         (self.settings, self.batch, self.later_batches) = (&batch.settings, batch, later_batches);
         let store::LookupRules { access, tracks_modification_time, notify, .. } = batch.rules_for_writes();
-        self.keys.replace_rules(store::LookupRules { access, tracks_modification_time, notify, ..*self.keys.rules() });
+        self.keys.replace_rules(store::LookupRules {
+            access,
+            tracks_modification_time,
+            notify,
+            ..*self.keys.rules()
+        });
     }
 
     /// Selects another database for the client.

@@ -19,7 +19,7 @@ use stats::ThreadStats;
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 use std::time::Instant;
-use store::{Effects, ExpiryHelper, SlotGuards, Keys};
+use store::{Effects, ExpiryHelper, Keys, SlotGuards};
 
 /// The maximum number of keys to prefetch: roughly as many as fit in the CPU cache.
 const PREFETCHED_MAX: usize = 2048;

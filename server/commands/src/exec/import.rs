@@ -2,7 +2,7 @@
 
 use super::{Batch, Executor, Invocation, Outcome, Replies, SpecialAccess};
 use config::Settings;
-use migration::{ApplyResult, Applier, Migrations};
+use migration::{Applier, ApplyResult, Migrations};
 use node::Server;
 use os::clock;
 use protocol::{Argv, Slot};
@@ -58,11 +58,11 @@ impl Applier for Importer {
             access,
             &mut self.replies,
         ) {
-            Outcome::Done => self
-                .session
-                .take_failures(0)
-                .first()
-                .map_or(ApplyResult::Done, |failure| ApplyResult::Failed(failure.error.as_bytes().to_vec())),
+            Outcome::Done => {
+                self.session.take_failures(0).first().map_or(ApplyResult::Done, |failure| {
+                    ApplyResult::Failed(failure.error.as_bytes().to_vec())
+                })
+            }
             Outcome::NeedsExclusive => ApplyResult::NeedsExclusive,
             _ => ApplyResult::Failed(b"it cannot run at once".to_vec()),
         }
@@ -87,7 +87,7 @@ impl Drop for Importer {
         let Executor { server, stats, .. } = &self.executor;
         server.mailboxes.post_all(|| Mail::Kill { client });
         if let Some(migrations) = &server.migrations {
-        migrations.return_stats(stats.clone());
+            migrations.return_stats(stats.clone());
         }
     }
 }

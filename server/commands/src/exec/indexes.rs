@@ -7,7 +7,7 @@ use protocol::Argv;
 use scripting::{Scripts, Sha, names_search_command};
 use session::Session;
 use std::sync::Arc;
-use store::{RequiredFields, IndexSet, LiveIndex};
+use store::{IndexSet, LiveIndex, RequiredFields};
 
 /// Delays a transaction or script that may search an index with pending changes. Otherwise, it would index that backlog
 /// under exclusive access and stall replication. Returns whether the command must wait.

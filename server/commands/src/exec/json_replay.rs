@@ -1,7 +1,7 @@
 //! Determines [which server logged](persistence::json_writers) each JSON write in the AOF, so that it is replayed with
 //! that server's semantics.
 //!
-//! If the writer is not certain, the loader makes up to three [attempts](Attempt).
+//! If the writer is not certain, the loader makes up to three [attempts](ReplayAttempt).
 
 use command_table::Command;
 use config::Identity;
@@ -9,10 +9,10 @@ use disk::{LoadError, aof_names};
 use node::Server;
 use os::log;
 use persistence::aof::PlannedFile;
-use persistence::json_writers::{Attempt, BaseOrigin, Boundaries, Hints, AofPosition, name_of, note};
+use persistence::json_writers::{AofPosition, BaseOrigin, Boundaries, Hints, ReplayAttempt, name_of, note};
 use persistence::rdb::{Dialect, Reader, has_magic};
 use persistence::storage::Storage;
-use protocol::json_rules::{self, SemanticsMark, JsonSemantics, JsonWriteOrigin};
+use protocol::json_rules::{self, JsonSemantics, JsonWriteOrigin, SemanticsMark};
 use protocol::{Argv, ErrorKind};
 use session::{CommandFailure, Session};
 use std::io::{self, Read};
@@ -31,7 +31,7 @@ pub(super) struct JsonReplay {
     /// scanned at the first JSON write.
     has_searched: bool,
     /// The current attempt, followed by the remaining ones. Empty until the tail has a JSON write without a mark.
-    attempts: Vec<Attempt>,
+    attempts: Vec<ReplayAttempt>,
     progress: Progress,
 }
 
@@ -111,10 +111,10 @@ impl JsonReplay {
         Ok(())
     }
 
-    fn enter_tail(&mut self) -> Attempt {
+    fn enter_tail(&mut self) -> ReplayAttempt {
         if self.attempts.is_empty() {
             self.attempts = match self.given {
-                Some(rules) => vec![Attempt::Certain(JsonWriteOrigin::with(rules))],
+                Some(rules) => vec![ReplayAttempt::Certain(JsonWriteOrigin::with(rules))],
                 None => self.boundaries.attempts(self.base),
             };
         }
@@ -148,14 +148,14 @@ impl JsonReplay {
             return Ok(());
         };
         let lacks_memory = failures.iter().any(|failure| failure.error.kind() == ErrorKind::Memory);
-        if lacks_memory || matches!(attempt, Attempt::Certain(_)) {
+        if lacks_memory || matches!(attempt, ReplayAttempt::Certain(_)) {
             return Ok(());
         }
         let failure = failures.iter().find(|failure| failure.command.is_some_and(is_json_write));
         if evidence.is_ambiguous || failure.is_some() {
             self.progress.first_ambiguous.get_or_insert_with(|| (file.name.clone(), offset));
         }
-        if matches!(attempt, Attempt::Lenient(_)) || failure.is_none() && !evidence.contradicts_writer {
+        if matches!(attempt, ReplayAttempt::Lenient(_)) || failure.is_none() && !evidence.contradicts_writer {
             return Ok(());
         }
         // Valkey does log writes with an undefined result, which Balas refuses to replay.

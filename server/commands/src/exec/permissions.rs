@@ -6,7 +6,7 @@ use config::Config;
 use node::Server;
 use os::clock;
 use protocol::{Argv, ReplyError};
-use session::{Session, SessionFlags, ClientView};
+use session::{ClientView, Session, SessionFlags};
 use std::net::SocketAddr;
 use std::sync::Arc;
 

@@ -20,7 +20,12 @@ pub(super) fn takes(session: &Session, command: &Command) -> bool {
 }
 
 /// Adds a command that has passed its checks to a transaction.
-pub(super) fn push(multi: &mut Multi, found: &ResolvedCommand, invocation: &Invocation<'_>, databases: usize) {
+pub(super) fn push(
+    multi: &mut Multi,
+    found: &ResolvedCommand,
+    invocation: &Invocation<'_>,
+    databases: usize,
+) {
     let command = found.command;
     let argv = invocation.argv;
     if let DatabaseSpec::Selects = command.spec.databases

@@ -4,16 +4,16 @@ use super::json_replay::JsonReplay;
 use crate::exec::{Batch, Executor, Invocation, Outcome, Replies, SpecialAccess};
 use command_table::{Command, Flags, table};
 use config::Settings;
-use disk::{BACKUP_MARK, DatasetLoader, LoadError, Seal, SyncMark, FileRetention, aof_names};
+use disk::{BACKUP_MARK, DatasetLoader, FileRetention, LoadError, Seal, SyncMark, aof_names};
 use keyspace::Db;
 use node::Server;
 use os::{clock, log};
 use persistence::aof::{AofError, AofNames, AofReader, AofWriter, LoadPlan, PlannedFile, Record, plan};
 use persistence::rdb::{Reader, Unsupported, has_magic};
 use persistence::storage::{Disk, Storage};
-use protocol::request::{Limits, RequestParser, ParseStep};
+use protocol::request::{Limits, ParseStep, RequestParser};
 use protocol::{ArgVec, Argv, ErrorKind, Slot};
-use session::{ExclusiveAccess, CommandFailure, Session};
+use session::{CommandFailure, ExclusiveAccess, Session};
 use stats::ThreadStats;
 use std::cell::RefCell;
 use std::fs::File;
@@ -22,7 +22,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
-use store::{StartupFiles, Position, SlotImports};
+use store::{Position, SlotImports, StartupFiles};
 use threads::{ExclusiveProof, SoleAccess};
 
 /// Loads the dataset from the working directory. `check-config` passes a storage that leaves the files unchanged.
@@ -111,7 +111,8 @@ impl<'a, S: Storage> Loader<'a, S> {
             ))
         };
         if json.warning().is_some()
-            && let Some(path) = self.server.disk.keep_old_files(proof, FileRetention::Unique).map_err(explain)?
+            && let Some(path) =
+                self.server.disk.keep_old_files(proof, FileRetention::Unique).map_err(explain)?
         {
             log::warning(&format!(
                 "The original files are kept in {}. To load them again, create the file {BACKUP_MARK} there, and restart \
@@ -342,10 +343,10 @@ impl<'a, S: Storage> Loader<'a, S> {
                 let name = String::from_utf8_lossy(argv.name()).into_owned();
                 return Err(LoadError::NotRehearsed { file: file.name.clone(), name });
             }
-            if !command.is_some_and(|command| command.has(Flags::LOGGED_WITHOUT_DATA)) {
-                if let Some(seal) = &mut seal {
+            if !command.is_some_and(|command| command.has(Flags::LOGGED_WITHOUT_DATA))
+                && let Some(seal) = &mut seal
+            {
                 seal.note_write();
-                }
             }
             self.server.data.defrag().wait_while_urgent();
             if self

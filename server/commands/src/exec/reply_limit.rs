@@ -8,7 +8,7 @@ use os::limits::has_memory_for;
 use os::log;
 use protocol::reply::{Overflow, ReplyLimit};
 use protocol::{Reply, ReplyError};
-use session::{ClientType, Mail, ConnRequest, SMALL_REPLIES_BYTES, Session, SessionFlags, ClientView};
+use session::{ClientType, ClientView, ConnRequest, Mail, SMALL_REPLIES_BYTES, Session, SessionFlags};
 use stats::ThreadStats;
 
 /// An upper bound on what one socket write accepts. This much of a reply does not count toward the client's memory

@@ -31,7 +31,11 @@ pub(crate) fn check_within(
 }
 
 #[inline]
-fn check_with_lookup(routing: &Routing, c: &CheckContext<'_>, exists: Option<KeyExists<'_>>) -> Result<(), ReplyError> {
+fn check_with_lookup(
+    routing: &Routing,
+    c: &CheckContext<'_>,
+    exists: Option<KeyExists<'_>>,
+) -> Result<(), ReplyError> {
     let slot = match c.target {
         SlotTarget::None if !c.command.has(Flags::RUNS_QUEUE) => return Ok(()),
         SlotTarget::One(slot) => Some(slot),
@@ -179,7 +183,11 @@ struct KeyPresence {
 }
 
 /// Counts the keys of a command. Shard channels are not counted, because they move only together with their slot.
-fn count_keys(c: &CheckContext<'_>, slot: Slot, mut exists: Option<KeyExists<'_>>) -> Result<KeyPresence, ReplyError> {
+fn count_keys(
+    c: &CheckContext<'_>,
+    slot: Slot,
+    mut exists: Option<KeyExists<'_>>,
+) -> Result<KeyPresence, ReplyError> {
     // After a queued SELECT, the keys are counted by EXEC.
     if !c.command.has(Flags::RUNS_QUEUE)
         && c.session.multi().is_some_and(|multi| multi.selected_db().is_some())

@@ -162,7 +162,8 @@ pub(super) fn note_keys(cx: &Cx<'_>, command: &Command, argv: Argv<'_>, start: u
     {
         return;
     }
-    let sizes = CommandSizes { request: command_len(argv.iter()), reply: cx.reply.out.len().saturating_sub(start) };
+    let sizes =
+        CommandSizes { request: command_len(argv.iter()), reply: cx.reply.out.len().saturating_sub(start) };
     let bytes = sizes.with_sent_strings(cx.session).total() as u64;
     cx.server.stats.hotkeys.note(cx.real_ms(), &keys, Usage { nanos, bytes });
 }

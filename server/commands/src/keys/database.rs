@@ -16,7 +16,7 @@ fn flush(cx: &mut Cx<'_>, args: &mut Args<'_>, dbs: std::ops::Range<usize>) -> H
     let in_background = !sync && args.flag("ASYNC");
     args.finish()?;
     if let Some(migrations) = &cx.server.migrations {
-    migrations.note_flush(None);
+        migrations.note_flush(None);
     }
     // Keep the indexes in cluster mode, because other shards still have keys in them.
     if dbs.contains(&0) && cx.server.cluster.is_none() {

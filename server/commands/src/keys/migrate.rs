@@ -103,7 +103,7 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let old = cx.keys.remove(key);
     let old_type = old.as_ref().map(Entry::type_of);
     if let Some(old) = old {
-    store::lazyfree::drop_entry(old);
+        store::lazyfree::drop_entry(old);
     }
     if at_ms.is_some_and(|at_ms| is_past(cx, at_ms)) {
         // The key has already expired, so all that remains to be done is to remove the old value.
@@ -136,7 +136,7 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         words[3] = portable.as_ref().map_or(payload, PortablePayload::payload);
         cx.keys.effects().rewrite(cx.session.db(), &words);
         if let Some(portable) = &portable {
-        portable.log_rest(cx, key);
+            portable.log_rest(cx, key);
         }
     }
     cx.keys.changed(key, EventClasses::GENERIC, "restore");
@@ -378,10 +378,15 @@ fn migrate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             _ => "IOERR error or timeout connecting to the client",
         })
     })?;
-    transfer(cx, &migration, (socket, Target { db: None, dialect: CANDIDATE_DIALECTS[0], reported: None }), &name)
-        .unwrap_or_else(|direction| {
-            Err(ReplyError::new(format!("IOERR error or timeout {direction} to target instance")))
-        })
+    transfer(
+        cx,
+        &migration,
+        (socket, Target { db: None, dialect: CANDIDATE_DIALECTS[0], reported: None }),
+        &name,
+    )
+    .unwrap_or_else(|direction| {
+        Err(ReplyError::new(format!("IOERR error or timeout {direction} to target instance")))
+    })
 }
 
 /// Sends the keys and reads the replies. Deletes the keys that the target has accepted, unless COPY is given.

@@ -75,7 +75,7 @@ fn rename_key(cx: &mut Cx<'_>, args: &mut Args<'_>, may_replace: bool) -> Result
     }
     if let Some(entry) = cx.keys.remove(from) {
         if let Some(old) = cx.keys.remove(to) {
-        store::lazyfree::drop_entry(old);
+            store::lazyfree::drop_entry(old);
         }
         let db = cx.keys.db();
         cx.keys.insert_as_new(db, entry.renamed(to));
@@ -164,7 +164,7 @@ fn copy(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Ok(());
     }
     if let Some(old) = cx.keys.in_database(to, |keys| keys.remove(to_key)) {
-    store::lazyfree::drop_entry(old);
+        store::lazyfree::drop_entry(old);
     }
     let new_type = copied.type_of();
     let copied = payload::separate(cx, to_key, &copied).unwrap_or(copied);

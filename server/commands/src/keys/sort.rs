@@ -350,7 +350,12 @@ fn ordered_bits(number: f64) -> u64 {
 
 /// Returns the indices of the wanted elements, ordered by their text or by the text that BY refers to.
 /// Elements without one come first.
-fn by_text(cx: &mut Cx<'_>, texts: &PackedStrings, options: &Options<'_>, wanted: Range<usize>) -> Vec<usize> {
+fn by_text(
+    cx: &mut Cx<'_>,
+    texts: &PackedStrings,
+    options: &Options<'_>,
+    wanted: Range<usize>,
+) -> Vec<usize> {
     let all = 0..texts.len();
     let Some(pattern) = &options.by else {
         let keyed = all.map(|i| (prefix(texts.get(i)), i)).collect();

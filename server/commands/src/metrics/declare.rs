@@ -239,7 +239,7 @@ impl<T: RowValue> RowValue for Option<T> {
 
     fn show_as(&self, metric: &'static Metric, view: &mut dyn View) {
         if let Some(value) = self {
-        value.show_as(metric, view);
+            value.show_as(metric, view);
         }
     }
 }

@@ -15,7 +15,7 @@ use scripting::engine::Code;
 use session::{Mail, Session, Wait};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use store::{Effects, SlotGuards, Keys};
+use store::{Effects, Keys, SlotGuards};
 
 /// The maximum number of sessions at a time.
 const SESSIONS_MAX: usize = 16;
@@ -27,7 +27,10 @@ struct DebugSessionPermit;
 
 impl DebugSessionPermit {
     fn new() -> Option<DebugSessionPermit> {
-        SESSIONS.fetch_update(Relaxed, Relaxed, |n| (n < SESSIONS_MAX).then_some(n + 1)).ok().map(|_| DebugSessionPermit)
+        SESSIONS
+            .fetch_update(Relaxed, Relaxed, |n| (n < SESSIONS_MAX).then_some(n + 1))
+            .ok()
+            .map(|_| DebugSessionPermit)
     }
 }
 

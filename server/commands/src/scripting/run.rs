@@ -2,7 +2,7 @@
 
 use crate::exec::checks::CheckContext;
 use crate::exec::writes::{self, WriteRefusal, WriteSource};
-use crate::exec::{ServerConditions, Cx, call, reply_limit, permissions, route};
+use crate::exec::{Cx, ServerConditions, call, permissions, reply_limit, route};
 use crate::scripting::sandbox::Sandbox;
 use acl::Context;
 use command_table::{Command, DbSlot, Flags, SlotTarget, collect_slots, table};
@@ -66,7 +66,7 @@ pub(super) fn run(cx: &mut Cx<'_>, task: &ScriptCall<'_>) -> Result<(), ReplyErr
     if let Code::Script(script) = task.code {
         run.debugger = run.cx.session.take_debugger();
         if let Some(debugger) = &mut run.debugger {
-        debugger.begin(script.code());
+            debugger.begin(script.code());
         }
     }
     let job = Job { code: task.code, keys: task.keys, args: task.args };
@@ -316,11 +316,13 @@ impl<'r, 'c> ScriptRun<'r, 'c> {
             return Err(refuse("Write commands are not allowed from read-only scripts."));
         }
         if command.has(Flags::WRITE) && !self.wrote {
-            writes::check(self.cx.server, batch, self.cx.session, WriteSource::Script).map_err(|refusal| {
-                let error = refusal.error(self.cx.server, batch);
-                self.cx.stats.commands[command.id].rejected.add(1);
-                CallResult::RefusedBy([b"-", error.as_bytes()].concat())
-            })?;
+            writes::check(self.cx.server, batch, self.cx.session, WriteSource::Script).map_err(
+                |refusal| {
+                    let error = refusal.error(self.cx.server, batch);
+                    self.cx.stats.commands[command.id].rejected.add(1);
+                    CallResult::RefusedBy([b"-", error.as_bytes()].concat())
+                },
+            )?;
         }
         if command.has(Flags::DENYOOM) && !self.wrote && self.cx.is_out_of_memory && !self.may_oom {
             return Err(refuse("-OOM command not allowed when used memory > 'maxmemory'."));
@@ -452,7 +454,8 @@ impl<'r, 'c> ScriptRun<'r, 'c> {
         ));
         let name = task.name().into_owned();
         let from_master = self.cx.session.must_obey();
-        let slow = Arc::new(SlowScript::new(name, task.is_eval(), from_master, task.argv.into(), self.started));
+        let slow =
+            Arc::new(SlowScript::new(name, task.is_eval(), from_master, task.argv.into(), self.started));
         if self.wrote {
             slow.note_write();
         }
@@ -502,7 +505,9 @@ impl Host for ScriptRun<'_, '_> {
         // The interpreter counts only its own work, so the time is also checked after each command.
         let threshold_ms = self.cx.settings.busy_reply_threshold_ms;
         let elapsed = self.cx.timer.mark().duration_since(self.started);
-        if threshold_ms > 0 && elapsed > Duration::from_millis(threshold_ms) && self.tick() == TickResult::Abort
+        if threshold_ms > 0
+            && elapsed > Duration::from_millis(threshold_ms)
+            && self.tick() == TickResult::Abort
         {
             self.forget_reply();
             return CallResult::Abort;

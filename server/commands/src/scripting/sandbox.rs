@@ -93,7 +93,7 @@ impl Sandbox {
         for key in names.filter(|key| self.is_first_access(db, key)) {
             let entry = original.lock(Slot::of(key)).get(key).map(|entry| entry.copied(key));
             if let Some(entry) = entry {
-            copy.insert_entry(db, entry);
+                copy.insert_entry(db, entry);
             }
         }
     }

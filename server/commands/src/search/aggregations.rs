@@ -5,7 +5,7 @@ use super::permissions::IndexOperation;
 use super::syntax;
 use crate::common::prelude::*;
 use crate::common::readable_patterns;
-use indexing::{Cursor, CursorOwner, Deadline, SearchTarget, Query, SearchError, SearchService};
+use indexing::{Cursor, CursorOwner, Deadline, Query, SearchError, SearchService, SearchTarget};
 use os::clock;
 use protocol::{ArgVec, Reply, Resp};
 use search::{Aggregation, HybridSearch, Table};
@@ -49,7 +49,8 @@ pub(crate) fn hybrid_query(
     index: Arc<LiveIndex>,
 ) -> Result<Query<HybridSearch>, ReplyError> {
     let patterns = readable_patterns(cx, args);
-    let request = HybridSearch::parse(&index.definition, &args.rest().collect::<Vec<_>>()).map_err(refusal)?;
+    let request =
+        HybridSearch::parse(&index.definition, &args.rest().collect::<Vec<_>>()).map_err(refusal)?;
     Ok(Query {
         deadline: deadline(cx, request.timeout_ms),
         index,

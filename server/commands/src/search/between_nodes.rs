@@ -6,7 +6,7 @@ use super::common::{
 use super::permissions::IndexOperation;
 use crate::common::prelude::*;
 use cluster_bus::SlotSet;
-use indexing::{Deadline, Profile, Query, ShardRequest, JobKind, SearchError};
+use indexing::{Deadline, JobKind, Profile, Query, SearchError, ShardRequest};
 use persistence::index_catalog::Catalog;
 use protocol::{ArgVec, Reply, Resp};
 use search::{Aggregation, Request, SpellCheck, TagValues};

@@ -2,7 +2,10 @@
 
 use super::permissions::{self, IndexOperation};
 use crate::common::prelude::*;
-use indexing::{Deadline, MemoryLimit, SearchTarget, Query, ShardRequest, JobKind, SearchError, SearchService, with_cpu_nanos};
+use indexing::{
+    Deadline, JobKind, MemoryLimit, Query, SearchError, SearchService, SearchTarget, ShardRequest,
+    with_cpu_nanos,
+};
 use os::clock;
 use persistence::aof::wrapped;
 use persistence::index_catalog::Catalog;
@@ -30,7 +33,11 @@ pub(super) fn unknown_index(name: &[u8]) -> ReplyError {
 }
 
 /// Parses an index name or alias, and returns the index if the client may use it. Only database 0 has indexes.
-pub(super) fn find(cx: &Cx<'_>, args: &mut Args<'_>, purpose: IndexOperation) -> Result<Arc<LiveIndex>, ReplyError> {
+pub(super) fn find(
+    cx: &Cx<'_>,
+    args: &mut Args<'_>,
+    purpose: IndexOperation,
+) -> Result<Arc<LiveIndex>, ReplyError> {
     let name = args.bytes()?;
     let set = cx.server.data.indexes().current();
     let index = set.resolve(name).filter(|_| cx.session.db() == 0).ok_or_else(|| unknown_index(name))?;

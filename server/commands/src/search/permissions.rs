@@ -20,7 +20,12 @@ pub(super) enum IndexOperation {
 
 /// Checks that the user may use an index for `purpose`. As in Redis, changing an index also requires permission to read
 /// its keys.
-pub(super) fn check(cx: &Cx<'_>, args: &Args<'_>, definition: &Definition, purpose: IndexOperation) -> HandlerResult {
+pub(super) fn check(
+    cx: &Cx<'_>,
+    args: &Args<'_>,
+    definition: &Definition,
+    purpose: IndexOperation,
+) -> HandlerResult {
     if let IndexOperation::Change = purpose {
         check_prefixes(cx, args, definition.prefixes(), IndexOperation::Inspect)?;
     }

@@ -5,7 +5,7 @@ use super::common::{find, query, query_of, refusal, run};
 use super::permissions::{self, IndexOperation};
 use super::syntax;
 use crate::common::prelude::*;
-use indexing::{Deadline, SearchTarget, Query, SearchError, SearchService};
+use indexing::{Deadline, Query, SearchError, SearchService, SearchTarget};
 use persistence::index_catalog::Kind;
 use protocol::{Reply, Resp};
 use search::{Aggregation, Request, SpellCheck, TagValues};

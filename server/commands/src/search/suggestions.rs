@@ -152,7 +152,7 @@ fn sugadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let mut set = cx.keys.get_or_create::<ZSetValue>(key)?;
     set.insert(&new, 0.0, &cx.settings.limits);
     if let Some(old) = &old {
-    set.remove(old);
+        set.remove(old);
     }
     cx.reply.integer(set.len() as i64);
     drop(set);
@@ -160,7 +160,7 @@ fn sugadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     // Log ZADD before ZREM, so that a key with a single member is not deleted and keeps its expiry.
     cx.keys.effects().rewrite(cx.session.db(), &[b"ZADD", key, b"0", &new]);
     if let Some(old) = &old {
-    cx.keys.effects().rewrite(cx.session.db(), &[b"ZREM", key, old]);
+        cx.keys.effects().rewrite(cx.session.db(), &[b"ZREM", key, old]);
     }
     Ok(())
 }

@@ -136,7 +136,11 @@ pub(super) fn log_persist<T: FieldExpiryCommands>(cx: &mut Cx<'_>, key: &[u8], f
     log::<T>(cx, &[T::PERSIST.command, key, T::KEYWORD], fields.len(), |at| fields.get(at));
 }
 
-pub(super) fn expire<T: FieldExpiryCommands>(cx: &mut Cx<'_>, key: &[u8], args: ExpireArgs<'_>) -> HandlerResult {
+pub(super) fn expire<T: FieldExpiryCommands>(
+    cx: &mut Cx<'_>,
+    key: &[u8],
+    args: ExpireArgs<'_>,
+) -> HandlerResult {
     let ExpireArgs { at_ms, conditions, fields } = args;
     let removes = is_past(cx, at_ms);
     let mut value = cx.keys.timed_mut::<T>(key, fields.iter())?;
@@ -197,7 +201,11 @@ pub(super) fn reply_expiry<T: ExpiringFields>(
     Ok(())
 }
 
-pub(super) fn persist<T: FieldExpiryCommands>(cx: &mut Cx<'_>, key: &[u8], fields: Argv<'_>) -> HandlerResult {
+pub(super) fn persist<T: FieldExpiryCommands>(
+    cx: &mut Cx<'_>,
+    key: &[u8],
+    fields: Argv<'_>,
+) -> HandlerResult {
     let mut persisted = cx.keys.no_changed_fields();
     let mut value = cx.keys.timed_mut::<T>(key, fields.iter())?;
     cx.reply.array(fields.len());

@@ -44,7 +44,8 @@ impl Aof {
     /// Starts a rewrite unless one is running or scheduled. Set `later` if the caller has exclusive access: the rewrite
     /// cannot start until that is released.
     pub fn ask_for_rewrite(&self, later: bool) -> RewriteStatus {
-        let phase = if later || self.must_wait() { RewritePhase::Scheduled } else { RewritePhase::InProgress };
+        let phase =
+            if later || self.must_wait() { RewritePhase::Scheduled } else { RewritePhase::InProgress };
         let Some(number) = self.rewrite.request(phase) else { return RewriteStatus::UnderWay };
         self.snapshots.submit(move |disk| disk.aof.run_rewrite(number));
         if phase == RewritePhase::Scheduled { RewriteStatus::Scheduled } else { RewriteStatus::Started }
@@ -189,7 +190,7 @@ impl Aof {
             own.take(OPEN_FILES_MAX).flat_map(|file| std::fs::File::open(file.path())).collect();
         let mut throttle = Throttle::new(self.gate.threads());
         for file in &old_files {
-        drop_cache(file, || _ = throttle.pause_if_due());
+            drop_cache(file, || _ = throttle.pause_if_due());
         }
         self.sync_concurrently(false)?;
         let (_idle, mut locked) = self.lock_idle();

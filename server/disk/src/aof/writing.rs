@@ -161,7 +161,9 @@ impl Aof {
                 WriteStepResult::More => {}
                 WriteStepResult::Busy => std::thread::sleep(PACE),
                 WriteStepResult::Failed => std::thread::sleep(RETRY),
-                WriteStepResult::Nothing if !self.config.settings().appendonly => self.write_wakeup.wait(Duration::MAX),
+                WriteStepResult::Nothing if !self.config.settings().appendonly => {
+                    self.write_wakeup.wait(Duration::MAX)
+                }
                 WriteStepResult::Done | WriteStepResult::Nothing => self.write_wakeup.wait(IDLE),
             }
         }

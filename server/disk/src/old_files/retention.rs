@@ -3,7 +3,9 @@
 //! **Invariant:** a [unique](FileRetention::Unique) set is deleted only if there are too many, or if a write has run out of disk
 //! space and the deletion makes room for a snapshot. An estimate can delete only a superseded set.
 
-use super::{BACKUP_MARK, OldFileSet, SUPERSEDED_MARK, FileRetention, file_id, old_sets, remove, remove_set, temporary};
+use super::{
+    BACKUP_MARK, FileRetention, OldFileSet, SUPERSEDED_MARK, file_id, old_sets, remove, remove_set, temporary,
+};
 use crate::Disk;
 use crate::snapshot::{SnapshotFormat, Snapshots};
 use config::Settings;
@@ -26,8 +28,9 @@ impl Disk {
         self.change_sets(|settings| {
             // A crash may have interrupted the creation or deletion of a set.
             let _ = remove(&temporary(settings));
-            let (mut superseded, unique): (Vec<_>, Vec<_>) =
-                unmarked_sets(settings).into_iter().partition(|set| set.retention == FileRetention::Superseded);
+            let (mut superseded, unique): (Vec<_>, Vec<_>) = unmarked_sets(settings)
+                .into_iter()
+                .partition(|set| set.retention == FileRetention::Superseded);
             for set in unique.iter().rev().skip(UNIQUE_SETS_MAX) {
                 delete(settings, set, &format!("there are {UNIQUE_SETS_MAX} newer sets with unique data"));
             }

@@ -1,6 +1,6 @@
 //! SAVE and BGSAVE, and the locking around creating or replacing this node's RDB file (`dbfilename`).
 
-use super::{SnapshotPurpose, Recipient, SnapshotFormat, Snapshots};
+use super::{Recipient, SnapshotFormat, SnapshotPurpose, Snapshots};
 use crate::write_back::WriteBack;
 use config::{Settings, strerror};
 use os::{clock, log};

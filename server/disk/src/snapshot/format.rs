@@ -84,7 +84,9 @@ impl Snapshots {
         let dir = &self.saves.dialect;
         let features = match format.purpose {
             _ if format.is_commands => return dir.get(&settings),
-            SnapshotPurpose::Dump | SnapshotPurpose::AofBase => return dir.for_file(&settings, self.data.keyspace()),
+            SnapshotPurpose::Dump | SnapshotPurpose::AofBase => {
+                return dir.for_file(&settings, self.data.keyspace());
+            }
             SnapshotPurpose::FunctionsForReplicas => Features::default(),
             SnapshotPurpose::Replicas => Features::of_dataset(self.data.keyspace()),
         };
@@ -113,7 +115,8 @@ impl Snapshots {
         let replication =
             has_offset.then(|| ReplicationInfo { id: history.ids().replid, offset: log.end(), stream_db });
         let dialect = self.saves.dialect.get(&self.config.settings_shared());
-        if format.purpose == SnapshotPurpose::AofBase && (format.is_commands || dialect.fork() == Some(Fork::Valkey))
+        if format.purpose == SnapshotPurpose::AofBase
+            && (format.is_commands || dialect.fork() == Some(Fork::Valkey))
         {
             self.saves.dialect.require_json_marks();
         }

@@ -57,7 +57,11 @@ impl<'s> DatasetLoader<'s> {
         DatasetLoader::storing_in(disk, disk.data.keyspace(), FunctionTarget::Current(sole))
     }
 
-    fn storing_in(disk: &'s Disk, keyspace: &'s Keyspace, functions: FunctionTarget<'s>) -> DatasetLoader<'s> {
+    fn storing_in(
+        disk: &'s Disk,
+        keyspace: &'s Keyspace,
+        functions: FunctionTarget<'s>,
+    ) -> DatasetLoader<'s> {
         DatasetLoader {
             disk,
             keyspace,
@@ -162,7 +166,7 @@ impl Sink for LoaderSink<'_, '_, '_, '_> {
         if loader.drops_expired && is_expired && !db.is_hidden(protocol::Slot::of(&entry.key)) {
             loader.expired += 1;
             if let Some(keys) = &mut loader.expired_keys {
-            keys.push((loader.db, entry.key.to_vec()));
+                keys.push((loader.db, entry.key.to_vec()));
             }
             return Ok(());
         }
@@ -199,7 +203,9 @@ impl Sink for LoaderSink<'_, '_, '_, '_> {
     fn function(&mut self, code: Vec<u8>) -> Result<(), EntryError> {
         let scripts = &self.loader.disk.scripts;
         let loaded = match &mut self.loader.functions {
-            FunctionTarget::StagedDataset(set) => scripts.load_library(set, &code, self.loader.replaces, None),
+            FunctionTarget::StagedDataset(set) => {
+                scripts.load_library(set, &code, self.loader.replaces, None)
+            }
             FunctionTarget::Current(sole) => scripts.install_library(sole, &code, self.loader.replaces, None),
         };
         loaded.map(drop).map_err(EntryError::Library)
@@ -333,7 +339,8 @@ impl Disk {
         let mut libraries = LibrarySet::default();
         let mut reader = Reader::new(source, self.read_options());
         let loader =
-            DatasetLoader::storing_in(self, &keyspace, FunctionTarget::StagedDataset(&mut libraries)).keeping_expired();
+            DatasetLoader::storing_in(self, &keyspace, FunctionTarget::StagedDataset(&mut libraries))
+                .keeping_expired();
         self.saves.loading.begin(clock::now_ms(), 0);
         let loaded = loader.load(&mut reader).inspect_err(|error| {
             log::warning(&format!("Internal error in RDB reading offset {}, -> {error}", reader.offset()));

@@ -81,7 +81,12 @@ impl CatalogChange {
     pub(crate) fn start(&mut self, owners: usize, mut reachable: Vec<NodeId>, lowest_version: u64) -> Action {
         debug_assert!(matches!(self.phase, Phase::Idle) && reachable.len() <= owners);
         let version = self.last_version.saturating_add(1).max(lowest_version);
-        *self = CatalogChange { version, last_version: version, voters: owners, ..CatalogChange::new(self.began_ms) };
+        *self = CatalogChange {
+            version,
+            last_version: version,
+            voters: owners,
+            ..CatalogChange::new(self.began_ms)
+        };
         // All masters ask the owners in the same order, so that one of several competing masters wins.
         reachable.sort_unstable_by(|a, b| b.cmp(a));
         self.ask_next(reachable, SearchError::ClusterDown)

@@ -77,7 +77,12 @@ impl Analysis<'_> {
         self.sets.single(AbstractValue::Builtin(builtin))
     }
 
-    pub(super) fn call_builtin(&mut self, caller: usize, builtin: Builtin, arguments: &ValueList) -> Option<ValueList> {
+    pub(super) fn call_builtin(
+        &mut self,
+        caller: usize,
+        builtin: Builtin,
+        arguments: &ValueList,
+    ) -> Option<ValueList> {
         let first = arguments.get(0);
         Some(match builtin {
             Builtin::CallCommand => {
@@ -93,7 +98,11 @@ impl Analysis<'_> {
             }
             // Table keys are not tracked: any value used as a key has escaped.
             Builtin::Next => ValueList::of([ValueSet::UNKNOWN, self.load(first, None)?]),
-            Builtin::Pairs => ValueList::of([self.sets.single(AbstractValue::Builtin(Builtin::Next)), first, ValueSet::UNKNOWN]),
+            Builtin::Pairs => ValueList::of([
+                self.sets.single(AbstractValue::Builtin(Builtin::Next)),
+                first,
+                ValueSet::UNKNOWN,
+            ]),
             Builtin::ProtectedCall if !self.sets.atoms(first).contains(&AbstractValue::Builtin(builtin)) => {
                 let results = self.call(caller, first, &arguments.skip(1))?;
                 let or_error = self.sets.union_of_lists(&results, &ValueList::of([ValueSet::UNKNOWN]));

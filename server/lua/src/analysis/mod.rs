@@ -19,7 +19,7 @@ use crate::code::{Origin, Prototype};
 use crate::heap::objects::FunctionData;
 use crate::value::{Function, Str};
 use foldhash::HashMap;
-use sets::{AbstractValue, ValueList, ValueSet, SetInterner};
+use sets::{AbstractValue, SetInterner, ValueList, ValueSet};
 use std::ptr;
 
 /// A possible value of a command argument. Values that `redis.call` rejects are omitted.
@@ -166,8 +166,18 @@ impl<'l> Analysis<'l> {
             parent += 1;
         }
         functions[CHUNK].parameters = Some(ValueList::default());
-        let keys = TableFacts { unnamed: ValueSet::DECLARED_KEY, all: ValueSet::DECLARED_KEY, ..TableFacts::default() };
-        Analysis { lua, sets: SetInterner::new(), functions, tables: vec![keys], variables: HashMap::default() }
+        let keys = TableFacts {
+            unnamed: ValueSet::DECLARED_KEY,
+            all: ValueSet::DECLARED_KEY,
+            ..TableFacts::default()
+        };
+        Analysis {
+            lua,
+            sets: SetInterner::new(),
+            functions,
+            tables: vec![keys],
+            variables: HashMap::default(),
+        }
     }
 
     /// Walks all functions until nothing changes. The host calls `callbacks` with the keys and the other arguments.

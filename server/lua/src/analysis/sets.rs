@@ -83,7 +83,8 @@ pub(super) struct SetInterner {
 
 impl SetInterner {
     pub(super) fn new() -> SetInterner {
-        let mut sets = SetInterner { members: Vec::new(), handles: HashMap::default(), steps: 0, has_grown: false };
+        let mut sets =
+            SetInterner { members: Vec::new(), handles: HashMap::default(), steps: 0, has_grown: false };
         for atoms in [&[][..], &[AbstractValue::Unknown], &[AbstractValue::DeclaredKey]] {
             sets.handle_of(atoms);
         }

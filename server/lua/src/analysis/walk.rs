@@ -256,7 +256,8 @@ impl Walk<'_, '_> {
 
     /// Returns `count` registers, or all up to the top of the stack.
     fn list(&mut self, from: usize, count: Option<usize>) -> Option<ValueList> {
-        let (end, open) = count.map(|count| (from + count, ValueList::of([]))).or_else(|| self.open.take())?;
+        let (end, open) =
+            count.map(|count| (from + count, ValueList::of([]))).or_else(|| self.open.take())?;
         let first: Vec<ValueSet> = (from..end).map(|at| self.get(at)).collect::<Option<_>>()?;
         Some(ValueList::of(first).followed_by(open))
     }
@@ -295,6 +296,10 @@ impl Walk<'_, '_> {
     fn name(&mut self, key: Operand) -> Option<Option<Str>> {
         let values = self.operand(key)?;
         self.analysis.escape(values)?;
-        Some(if let [AbstractValue::Text(text)] = self.analysis.sets.atoms(values) { Some(Str(*text)) } else { None })
+        Some(if let [AbstractValue::Text(text)] = self.analysis.sets.atoms(values) {
+            Some(Str(*text))
+        } else {
+            None
+        })
     }
 }

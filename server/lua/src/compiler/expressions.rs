@@ -192,8 +192,11 @@ impl Compiler<'_> {
             return self.fail("ambiguous syntax (function call x new statement)");
         }
         self.lexer.advance()?;
-        let last =
-            if self.token() == Token::Sign(b')') { ExprKind::Nowhere.into() } else { self.expression_list()?.0 };
+        let last = if self.token() == Token::Sign(b')') {
+            ExprKind::Nowhere.into()
+        } else {
+            self.expression_list()?.0
+        };
         self.set_value_count(&last, None)?;
         self.expect_closing(Token::Sign(b')'), Token::Sign(b'('), line)?;
         Ok(last)

@@ -2,7 +2,7 @@
 
 use super::{short_source, until_nul};
 use crate::heap::Heap;
-use crate::meter::{Buffer, Meter, CHUNK_LEN};
+use crate::meter::{Buffer, CHUNK_LEN, Meter};
 use crate::number;
 use crate::value::{Error, Result, Str};
 use std::fmt;

@@ -13,7 +13,7 @@ mod statements;
 
 use crate::code::{Prototype, Varargs};
 use crate::heap::Heap;
-use crate::meter::{Meter, CHUNK_LEN};
+use crate::meter::{CHUNK_LEN, Meter};
 use crate::value::{Result, Str};
 use function::FunctionState;
 use lexer::{Lexer, Token};

@@ -108,7 +108,9 @@ impl Compiler<'_> {
         self.read(expr)?;
         match expr.place {
             ExprKind::Nil | ExprKind::Bool(false) => expr.place = ExprKind::Bool(true),
-            ExprKind::Constant(_) | ExprKind::Number(_) | ExprKind::Bool(true) => expr.place = ExprKind::Bool(false),
+            ExprKind::Constant(_) | ExprKind::Number(_) | ExprKind::Bool(true) => {
+                expr.place = ExprKind::Bool(false)
+            }
             ExprKind::Condition(jump) => self.invert(jump),
             _ => {
                 let register = self.load_for_test(expr)?;

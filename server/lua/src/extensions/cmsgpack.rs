@@ -54,7 +54,8 @@ fn encode(lua: &Lua, out: &mut Buffer, value: Value, depth: usize) -> Result<()>
 
 /// Encodes a table as an array if its keys are the numbers from 1 to the number of keys, or if it is empty.
 fn encode_table(lua: &Lua, out: &mut Buffer, table: Table, depth: usize) -> Result<()> {
-    if let Some(IntegerKeys { count, .. }) = IntegerKeys::of(lua, table)?.filter(|keys| keys.max == keys.count as f64)
+    if let Some(IntegerKeys { count, .. }) =
+        IntegerKeys::of(lua, table)?.filter(|keys| keys.max == keys.count as f64)
     {
         encode_head(out, count, 0x90, 0xdc)?;
         return (1..count + 1).try_for_each(|index| encode(lua, out, lua.raw_get_index(table, index), depth));

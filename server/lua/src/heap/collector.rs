@@ -6,7 +6,7 @@
 use super::objects::{FunctionData, Upvalue};
 use super::stack::Stack;
 use super::table::TableData;
-use super::{MetaField, Heap};
+use super::{Heap, MetaField};
 use crate::code::Prototype;
 use crate::meter::CHUNK_LEN;
 use crate::value::{Result, Str, Table, Value, View};

@@ -5,7 +5,7 @@
 
 use super::arena::Arena;
 use super::string_hash::StringHash;
-use crate::meter::{BYTES_PER_STEP, Buffer, Meter, CHUNK_LEN};
+use crate::meter::{BYTES_PER_STEP, Buffer, CHUNK_LEN, Meter};
 use crate::value::{Result, Str, Value};
 use foldhash::SharedSeed;
 use foldhash::fast::FoldHasher;

@@ -8,7 +8,7 @@
 //! seeded hashes.
 
 use super::strings::Strings;
-use crate::meter::{Meter, CHUNK_LEN};
+use crate::meter::{CHUNK_LEN, Meter};
 use crate::value::{Error, Result, Table, Value};
 
 /// The array part and the hash part each have at most `2^SIZE_MAX_BITS` entries.
@@ -121,7 +121,12 @@ impl Nodes {
     }
 
     /// Requires: the key is absent.
-    fn insert(&mut self, key: Value, value: Value, strings: &Strings) -> std::result::Result<(), InsertError> {
+    fn insert(
+        &mut self,
+        key: Value,
+        value: Value,
+        strings: &Strings,
+    ) -> std::result::Result<(), InsertError> {
         if self.slots.is_empty() {
             return Err(InsertError::Full);
         }

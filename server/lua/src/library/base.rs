@@ -6,7 +6,7 @@ use crate::compiler::until_nul;
 use crate::heap::MetaField;
 use crate::number::{skip_spaces, split_sign};
 use crate::value::{Error, Function, Result, Value, View};
-use crate::vm::calls::{FRAMES_MAX, StackMark, NATIVE_DEPTH_MAX};
+use crate::vm::calls::{FRAMES_MAX, NATIVE_DEPTH_MAX, StackMark};
 use crate::vm::inspect::Level;
 
 const FUNCTIONS: Functions = &[

@@ -9,7 +9,9 @@ pub(super) const FUNCTIONS: Functions = &[
     ("create", |lua| new_thread(lua).and_then(|thread| lua.return_value(thread))),
     ("resume", resume),
     ("running", |lua| lua.return_value(lua.stack.resumer.map_or(Value::NIL, |_| lua.stack.thread.into()))),
-    ("status", |lua| check_thread(lua).and_then(|thread| lua.return_bytes(lua.status_name(thread).as_bytes()))),
+    ("status", |lua| {
+        check_thread(lua).and_then(|thread| lua.return_bytes(lua.status_name(thread).as_bytes()))
+    }),
     ("wrap", wrap),
     ("yield", |lua| Err(lua.yield_error())),
 ];

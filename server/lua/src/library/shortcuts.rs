@@ -3,7 +3,7 @@
 use crate::Lua;
 use crate::code::floor;
 use crate::heap::PermanentObjects;
-use crate::heap::objects::{FunctionData, FastPath};
+use crate::heap::objects::{FastPath, FunctionData};
 use crate::heap::strings::Strings;
 use crate::number;
 use crate::value::{Table, Value};

@@ -94,7 +94,12 @@ impl Lua {
 
     /// Begins to call the value at `start` with the values up to the top.
     #[inline]
-    pub(crate) fn begin_call(&mut self, start: usize, wanted: Option<u8>, caller: Caller) -> Result<CallStart> {
+    pub(crate) fn begin_call(
+        &mut self,
+        start: usize,
+        wanted: Option<u8>,
+        caller: Caller,
+    ) -> Result<CallStart> {
         let function = match self.stack.values[start].as_function() {
             Some(function) => function,
             None => self.insert_call_handler(start, caller)?,

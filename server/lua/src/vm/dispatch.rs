@@ -9,7 +9,7 @@ use crate::heap::objects::{Closure, FunctionData, Native, Upvalue};
 use crate::heap::stack::{Caller, Frame, Stack, WINDOW, close_upvalues};
 use crate::heap::strings::Strings;
 use crate::heap::table::TableData;
-use crate::heap::{MetaField, PermanentObjects, Heap};
+use crate::heap::{Heap, MetaField, PermanentObjects};
 use crate::value::{Error, Table, Value};
 use std::cell::Cell;
 
@@ -365,7 +365,9 @@ impl Lua {
                             let value = data.get_index(index + 1, strings);
                             if value.is_nil() { None } else { Some(((index + 1).into(), value)) }
                         } else if iterator.is(fixed.next_entry) {
-                            attempt!(data.next(&mut or_slow_path!(data.cursor_after(previous, strings)), meter))
+                            attempt!(
+                                data.next(&mut or_slow_path!(data.cursor_after(previous, strings)), meter)
+                            )
                         } else {
                             slow_path!()
                         };

@@ -153,10 +153,12 @@ impl Lua {
         let result = match (left.view(), right.view()) {
             (View::Number(left), View::Number(right)) => Some(left <= right),
             (View::Str(left), View::Str(right)) => Some(self.compare_strings(left, right)?.is_le()),
-            (View::Table(_), View::Table(_)) => match self.call_comparison(MetaField::LessEqual, left, right)? {
-                None => self.call_comparison(MetaField::Less, right, left)?.map(|is_greater| !is_greater),
-                result => result,
-            },
+            (View::Table(_), View::Table(_)) => {
+                match self.call_comparison(MetaField::LessEqual, left, right)? {
+                    None => self.call_comparison(MetaField::Less, right, left)?.map(|is_greater| !is_greater),
+                    result => result,
+                }
+            }
             _ => None,
         };
         result.ok_or_else(|| self.order_error(left, right))

@@ -96,7 +96,7 @@ pub fn run(sentinel: &Arc<Sentinel>) -> io::Result<()> {
     let source = resolve_source(&sentinel.config.settings_shared().bind_source_addr);
     let mut links = Links { sentinel, poll, inputs, links, lookups, source, unsent };
     for action in sentinel.start() {
-    links.perform(action);
+        links.perform(action);
     }
     links.serve()
 }
@@ -159,10 +159,10 @@ impl Links<'_> {
         // The actions of earlier SENTINEL commands come first. They are in the inbox already.
         let earlier: Vec<InboxMessage> = self.inputs.try_iter().collect();
         for input in earlier {
-        self.process(input);
+            self.process(input);
         }
         for action in actions {
-        self.perform(action);
+            self.perform(action);
         }
     }
 
@@ -345,7 +345,9 @@ impl Link {
             }
             let bytes = if is_split { &self.received[..] } else { new };
             let mut used = 0;
-            while let Some((reply, len)) = replies::read(&bytes[used..]).map_err(|NotResp2Error| invalid_reply())? {
+            while let Some((reply, len)) =
+                replies::read(&bytes[used..]).map_err(|NotResp2Error| invalid_reply())?
+            {
                 used += len;
                 arrived.push(match published(reply) {
                     Ok(message) if self.purpose == Purpose::Subscription => {

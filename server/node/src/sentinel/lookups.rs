@@ -67,7 +67,7 @@ impl Lookups {
         let mut names = Vec::from_iter(used);
         names.sort_by_key(|name| self.ended_ms.get(name).copied());
         for name in &names {
-        self.start(sentinel, name);
+            self.start(sentinel, name);
         }
     }
 }

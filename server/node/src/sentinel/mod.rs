@@ -123,18 +123,25 @@ impl Sentinel {
     }
 
     /// Like [`Self::call`], but also returns whether the new state was saved.
-    pub fn change<R>(&self, f: impl FnOnce(&mut Machine, &mut Cx<'_>) -> R) -> (R, Result<(), ConfigSaveError>) {
+    pub fn change<R>(
+        &self,
+        f: impl FnOnce(&mut Machine, &mut Cx<'_>) -> R,
+    ) -> (R, Result<(), ConfigSaveError>) {
         let mut core = self.core.lock();
         let (result, actions) = self.step(&mut core, f);
         // Sent while the lock is held, so that the order stays the same.
         for action in actions {
-        self.inbox.send(InboxMessage::Action(action));
+            self.inbox.send(InboxMessage::Action(action));
         }
         (result, if core.is_unsaved { Err(ConfigSaveError) } else { Ok(()) })
     }
 
     /// Like [`Self::call`], but returns socket actions instead of queuing them.
-    fn step<R>(&self, core: &mut SentinelState, f: impl FnOnce(&mut Machine, &mut Cx<'_>) -> R) -> (R, Vec<Action>) {
+    fn step<R>(
+        &self,
+        core: &mut SentinelState,
+        f: impl FnOnce(&mut Machine, &mut Cx<'_>) -> R,
+    ) -> (R, Vec<Action>) {
         let SentinelState { machine, rng, timing, hosts, .. } = &mut *core;
         let mut out = Vec::new();
         let (steady_ms, unix_ms) = (clock::steady_ms(), clock::now_ms());

@@ -13,7 +13,9 @@ pub(super) struct NotResp2Error;
 /// Reads the first reply in `bytes`, and returns it with its length. Returns `None` if it is not complete.
 pub(super) fn read(bytes: &[u8]) -> Result<Option<(Reply, usize)>, NotResp2Error> {
     let mut rest = bytes;
-    let Some(value) = Decoder::new(LIMITS).decode(&mut rest).map_err(|_| NotResp2Error)? else { return Ok(None) };
+    let Some(value) = Decoder::new(LIMITS).decode(&mut rest).map_err(|_| NotResp2Error)? else {
+        return Ok(None);
+    };
     Ok(Some((reply_of(value)?, bytes.len() - rest.len())))
 }
 

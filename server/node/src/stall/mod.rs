@@ -9,7 +9,7 @@
 
 mod policy;
 
-pub use policy::{StallCause, ServiceLevel, Stall};
+pub use policy::{ServiceLevel, Stall, StallCause};
 
 use cluster::{Cluster, Routing};
 use config::Config;
@@ -97,7 +97,9 @@ impl Stalls {
     pub fn begin_work(&self, thread: usize) {
         let now_ms = clock::steady_ms();
         self.working_since_ms[thread].store(now_ms, Relaxed);
-        if now_ms - self.checked_ms.load(Relaxed) >= CHECK_INTERVAL_MS || self.service() != ServiceLevel::Normal {
+        if now_ms - self.checked_ms.load(Relaxed) >= CHECK_INTERVAL_MS
+            || self.service() != ServiceLevel::Normal
+        {
             self.check();
         }
     }

@@ -73,8 +73,9 @@ impl Policy {
     pub(super) fn decide(&mut self, sample: &Sample) -> (ServiceLevel, Option<Stall>) {
         let has_advanced = std::mem::replace(&mut self.progress, sample.progress) != sample.progress;
         let previous = self.current.take();
-        let counts =
-            |stall: &Stall| stall.cause == StallCause::DiskFailed || sample.now_ms - stall.since_ms >= GRACE_MS;
+        let counts = |stall: &Stall| {
+            stall.cause == StallCause::DiskFailed || sample.now_ms - stall.since_ms >= GRACE_MS
+        };
         let Some(sampled) = sample.stall.filter(counts) else { return (ServiceLevel::Normal, None) };
         let since_ms = match previous {
             _ if sampled.cause == StallCause::DiskFailed => sampled.since_ms,
@@ -116,7 +117,10 @@ mod tests {
     #[test]
     fn first_the_peers_wait_and_then_the_clients() {
         let times = [100, 300, 1900, 2000];
-        assert_eq!(services(times.map(|ms| sample(ms, StallCause::Disk, 0))), [Normal, Silent, Silent, Withdrawn]);
+        assert_eq!(
+            services(times.map(|ms| sample(ms, StallCause::Disk, 0))),
+            [Normal, Silent, Silent, Withdrawn]
+        );
         assert_eq!(
             services(times.map(|ms| sample(ms, StallCause::DiskFailed, 0))),
             [Normal, Silent, Silent, Gone]

@@ -150,7 +150,8 @@ impl Balancer {
     }
 
     fn limit_for_a_while(&mut self, threads: usize) {
-        self.pause = Some(ScaleUpBackoff { threads, windows_left: PAUSE_WINDOWS << self.failures.min(MAX_DOUBLINGS) });
+        self.pause =
+            Some(ScaleUpBackoff { threads, windows_left: PAUSE_WINDOWS << self.failures.min(MAX_DOUBLINGS) });
         self.failures = self.failures.saturating_add(1);
     }
 
@@ -176,8 +177,13 @@ impl Balancer {
         }
         if further.start > in_use {
             let (rate_before, total_before) = (load.rate, load.total());
-            self.trial =
-                Some(ScaleUpTrial { threads_before: in_use, rate_before, total_before, windows: 0, rate: 0.0 });
+            self.trial = Some(ScaleUpTrial {
+                threads_before: in_use,
+                rate_before,
+                total_before,
+                windows: 0,
+                rate: 0.0,
+            });
         }
         orders
     }
@@ -192,7 +198,11 @@ mod tests {
     }
 
     /// Returns the first orders under a constant load and the number of windows until then, if they are at most 100.
-    fn first_orders(balancer: &mut Balancer, load: &Load, max: usize) -> Option<(u32, Vec<ThreadReassignment>)> {
+    fn first_orders(
+        balancer: &mut Balancer,
+        load: &Load,
+        max: usize,
+    ) -> Option<(u32, Vec<ThreadReassignment>)> {
         (1..=100).map(|windows| (windows, balancer.decide(load, max))).find(|(_, orders)| !orders.is_empty())
     }
 

@@ -4,8 +4,8 @@
 //! calls this module, which serves the connections in rounds with a second [`Worker`]. Most commands get a BUSY error.
 //! When the script ends, each affected thread rechecks all its connections.
 
-use super::outbox::Phase;
 use super::guard::BatchGuard;
+use super::outbox::Phase;
 use super::worker::Worker;
 use commands::BusyServer;
 use node::Server;
@@ -115,7 +115,7 @@ impl BusyState {
     #[cold]
     fn end(self, mailboxes: &Mailboxes) {
         for thread in self.threads {
-        mailboxes.post(thread, Mail::ServedBesideScript);
+            mailboxes.post(thread, Mail::ServedBesideScript);
         }
         for conn in self.new_conns {
             mailboxes.post(conn.session().thread(), Mail::Connection(Box::new(conn)));

@@ -47,7 +47,7 @@ impl DelayedClients {
     /// Begins a round, in which each client continues at most once.
     pub(super) fn begin_round(&mut self) {
         for user in &mut self.0 {
-        user.left_in_round = user.clients.len();
+            user.left_in_round = user.clients.len();
         }
     }
 

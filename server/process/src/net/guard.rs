@@ -73,7 +73,8 @@ impl<'s> BatchGuard<'s> {
         drop(self.cell.take()?);
         let (server, index) = (self.server, self.index);
         let result = self.run_exclusively(f);
-        *self = BatchGuard::begin_unless_busy(server, index).unwrap_or_else(|| BatchGuard::beside_script(server, index));
+        *self = BatchGuard::begin_unless_busy(server, index)
+            .unwrap_or_else(|| BatchGuard::beside_script(server, index));
         result
     }
 

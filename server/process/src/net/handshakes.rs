@@ -76,7 +76,12 @@ impl Handshakes {
 
     /// Counts a new handshake toward `maxclients-per-address`. Returns `None` if it must be refused. An address at its
     /// limit is still allowed one handshake at a time, so that the client can read the error.
-    pub(super) fn count(&self, connections: &ConnectionsByAddress, ip: Option<IpAddr>, max: usize) -> Option<HandshakePermit> {
+    pub(super) fn count(
+        &self,
+        connections: &ConnectionsByAddress,
+        ip: Option<IpAddr>,
+        max: usize,
+    ) -> Option<HandshakePermit> {
         let among_connections = connections.connect(ip?, max);
         let among_handshakes =
             self.addresses.connect(ip?, if among_connections.is_some() { 0 } else { 1 })?;

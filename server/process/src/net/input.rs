@@ -1,8 +1,8 @@
 //! Reads from the sockets of clients.
 
 use super::Closed;
-use super::lookahead::Lookahead;
 use super::guard::BatchGuard;
+use super::lookahead::Lookahead;
 use protocol::link::CloseKind;
 use protocol::request::RequestParser;
 use session::{Conn, SessionFlags};
@@ -63,7 +63,11 @@ impl Input {
                 return Ok(0);
             }
             ended => {
-                conn.note_peer_closed(Some(if ended.is_ok() { CloseKind::Closed } else { CloseKind::Broken }));
+                conn.note_peer_closed(Some(if ended.is_ok() {
+                    CloseKind::Closed
+                } else {
+                    CloseKind::Broken
+                }));
                 return Err(Closed);
             }
         };

@@ -1,8 +1,8 @@
 //! The loop of an IO thread: waits for events, and decides which connection is served next.
 
+use super::guard::BatchGuard;
 use super::outbox::Phase;
 use super::reassign::ReassignmentPlan;
-use super::guard::BatchGuard;
 use super::waits::{self, WaitCheck, WaitingClients};
 use super::worker::Worker;
 use super::{Closed, busy_server, input, limits};
@@ -145,7 +145,7 @@ impl IoThread {
         let commits = guard.server.data.commits();
         let (tokens, receipts) = self.worker.outbox.commits.take_due(commits);
         for token in tokens {
-        self.flush(guard, token);
+            self.flush(guard, token);
         }
         drop(receipts);
         self.worker.outbox.commits.count(commits);
@@ -272,7 +272,12 @@ impl IoThread {
     }
 
     /// Resumes a waiting client: sends its reply, and runs the commands that arrived in the meantime.
-    pub(super) fn resume(&mut self, guard: &mut BatchGuard<'_>, token: usize, posted: Option<PostedReply<'_>>) {
+    pub(super) fn resume(
+        &mut self,
+        guard: &mut BatchGuard<'_>,
+        token: usize,
+        posted: Option<PostedReply<'_>>,
+    ) {
         let Some(mut conn) = guard.state().take(token) else { return };
         let was_suspended = input::is_suspended(&conn);
         let waiter = conn.session().blocked().cloned();
@@ -339,7 +344,12 @@ impl IoThread {
     }
 
     /// Returns a served connection to the thread's table, or closes it.
-    pub(super) fn put_back(&mut self, guard: &mut BatchGuard<'_>, mut conn: Box<Conn>, result: Result<(), Closed>) {
+    pub(super) fn put_back(
+        &mut self,
+        guard: &mut BatchGuard<'_>,
+        mut conn: Box<Conn>,
+        result: Result<(), Closed>,
+    ) {
         if guard.cell.is_none() {
             busy_server::serve_until_script_ends(&mut self.worker, guard, &mut conn, result.is_ok());
         }

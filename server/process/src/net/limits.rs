@@ -4,7 +4,7 @@ use super::Closed;
 use commands::{Batch, note_disconnection};
 use config::{BufferLimit, Settings};
 use os::{clock, log};
-use session::{ClientType, Conn, SMALL_REPLIES_BYTES, SessionFlags, ClientView, Wait};
+use session::{ClientType, ClientView, Conn, SMALL_REPLIES_BYTES, SessionFlags, Wait};
 use stats::ThreadStats;
 
 /// The buffers of a connection are shrunk after this idle time.

@@ -2,7 +2,7 @@
 
 use keyspace::Db;
 use keyspace::hash::hash;
-use protocol::request::{Limits, RequestParser, ParseStep};
+use protocol::request::{Limits, ParseStep, RequestParser};
 use protocol::{Argv, Slot};
 
 /// The maximum number of commands parsed ahead. A core can handle about this many cache misses in parallel.
@@ -77,7 +77,9 @@ impl Lookahead {
             if command.progress.ranges.capacity() > KEPT_RANGES {
                 command.progress.ranges = Vec::new();
             }
-            let Ok(ParseStep::Command { consumed }) = command.progress.advance(&data[at..], limits) else { break };
+            let Ok(ParseStep::Command { consumed }) = command.progress.advance(&data[at..], limits) else {
+                break;
+            };
             (command.start, command.consumed, command.slot) = (at, consumed, None);
             at += consumed;
             self.len += 1;

@@ -1,8 +1,8 @@
 //! Handles the messages in an IO thread's mailbox.
 
+use super::guard::BatchGuard;
 use super::io_thread::PostedReply;
 use super::reassign::ReassignmentPlan;
-use super::guard::BatchGuard;
 use super::{Closed, IoThread, limits, uncommitted};
 use node::ServiceLevel;
 use os::Shrink;
@@ -48,7 +48,7 @@ impl IoThread {
         const STEPS: usize = 4;
         if self.worker.outbox.take_awaits_mail() {
             for _ in 0..STEPS {
-            self.read_mail(guard, mail);
+                self.read_mail(guard, mail);
             }
         }
     }
@@ -84,7 +84,8 @@ impl IoThread {
                 let ticket = guard.server.data.commits().ticket_for_all(guard.server.data.log());
                 self.keep_receipts(ticket, of_message, receipts);
                 if guard.state().token_of(client).is_none() {
-                    guard.server
+                    guard
+                        .server
                         .mailboxes
                         .post(thread, Mail::RedirectBroke { client: origin, target: client });
                 }
@@ -128,7 +129,7 @@ impl IoThread {
                 self.flush_held(guard);
                 let server = guard.server;
                 if let Some(cluster) = &server.cluster {
-                cluster.publish_committed();
+                    cluster.publish_committed();
                 }
                 if self.index == 0
                     && let Some(bytes) = server.replication.owed_acknowledgement()
@@ -167,7 +168,12 @@ impl IoThread {
     }
 
     /// Appends unsolicited output for a client. It is sent after the mailbox has been drained.
-    fn push(&mut self, guard: &mut BatchGuard<'_>, client: u64, append: impl FnOnce(&mut Session, &mut Vec<u8>)) {
+    fn push(
+        &mut self,
+        guard: &mut BatchGuard<'_>,
+        client: u64,
+        append: impl FnOnce(&mut Session, &mut Vec<u8>),
+    ) {
         self.push_to_output(guard, client, Ticket::default(), |session, output| {
             append(session, output.for_appending())
         });
@@ -191,7 +197,7 @@ impl IoThread {
     fn revisit_all(&mut self, guard: &mut BatchGuard<'_>) {
         let tokens: Vec<usize> = guard.state().iter().map(|conn| conn.token()).collect();
         for token in tokens {
-        self.revisit(guard, token);
+            self.revisit(guard, token);
         }
     }
 

@@ -4,7 +4,7 @@ use super::guard::BatchGuard;
 use acl::{Resource, Usage};
 use node::Server;
 use os::log;
-use session::{Conn, ExclusiveAccess, Session, SessionFlags, ClientView};
+use session::{ClientView, Conn, ExclusiveAccess, Session, SessionFlags};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use threads::ExclusiveProof;
@@ -86,8 +86,8 @@ impl ClientEviction {
             let is_own =
                 |conn: &Conn| conn.session().membership().is_some_and(|own| Arc::ptr_eq(&own.usage, &usage));
             let is_over = || usage.is_over_memory();
-            let closed =
-                guard.with_exclusive(|exclusive, _| close_largest(server, exclusive, now_ms, is_own, is_over));
+            let closed = guard
+                .with_exclusive(|exclusive, _| close_largest(server, exclusive, now_ms, is_own, is_over));
             usage.totals.evicted.fetch_add(closed.unwrap_or(0), Relaxed);
             if usage.is_over_memory() {
                 // The other clients are protected by CLIENT NO-EVICT.

@@ -13,7 +13,7 @@ use acl::{DelayGuard, Usage, UsageDelta};
 use command_table::{Command, Flags, Group, table};
 use os::clock;
 use protocol::Argv;
-use protocol::request::{Limits, RequestParser, ParseStep};
+use protocol::request::{Limits, ParseStep, RequestParser};
 use session::{ClientMode, Conn, Session, SessionFlags, Wait};
 use stats::ThreadStats;
 use std::collections::HashMap;

@@ -6,7 +6,7 @@
 //!            ╰─ Worker ─┬─ Input          reads from sockets
 //!               ▲       ├─ Executor       runs commands
 //!  ClientServer ╯       ├─ Outbox         decides what may be sent, and writes to sockets
-//!  has one of its own   ├─ Meter          counts what users consume
+//!  has one of its own   ├─ UsageMeter     counts what users consume
 //!  during a slow script ╰─ ClientEviction disconnects the largest clients
 //! ```
 

@@ -12,11 +12,11 @@
 //! must wait.
 
 use super::Closed;
+use super::guard::BatchGuard;
 use super::limits::{close_for_output, is_over_hard_limit, is_over_limit};
 use super::meter::UsageMeter;
-use super::guard::BatchGuard;
 use super::uncommitted::CommitWaits;
-use commands::{ServerConditions, Replies};
+use commands::{Replies, ServerConditions};
 use config::AppendFsync;
 use keyspace::types::counted;
 use os::clock;
@@ -187,7 +187,9 @@ impl Outbox {
         self.awaits_mail |= conn.session().receipt().is_some();
         let shows_keys = mem::take(&mut self.replies.show_keys);
         let mut shown_offset = conn.session().last_write_offset();
-        if guard.batch.settings.appendfsync == AppendFsync::Always && !guard.batch.is(ServerConditions::DISK_FAILED) {
+        if guard.batch.settings.appendfsync == AppendFsync::Always
+            && !guard.batch.is(ServerConditions::DISK_FAILED)
+        {
             // Replies can reveal any client's writes, and clients must not see data that a power failure could undo.
             if shows_keys {
                 shown_offset = guard.server.data.log().end();
@@ -272,7 +274,9 @@ impl Outbox {
                 Phase::Serving | Phase::Collecting if !is_closing && new_bytes <= SMALL_REPLIES_BYTES => {
                     return SendAllowance::Nothing(HoldUntil::EndOfBatch);
                 }
-                Phase::BesideScript if new_bytes == 0 => return SendAllowance::Nothing(HoldUntil::EndOfBatch),
+                Phase::BesideScript if new_bytes == 0 => {
+                    return SendAllowance::Nothing(HoldUntil::EndOfBatch);
+                }
                 // The reply to SCRIPT KILL, or the error BUSY, cannot wait for the end of the script.
                 Phase::BesideScript => {}
                 _ => guard.feed_replicas(&self.stats),
@@ -309,7 +313,11 @@ impl Outbox {
                 self.held_from = self.held_from.min(conn.held_until());
                 self.held_until = self.held_until.max(conn.held_until());
             }
-            HoldUntil::OnDisk | HoldUntil::Committed | HoldUntil::Confirmed | HoldUntil::NextBatch | HoldUntil::EndOfDelay => {}
+            HoldUntil::OnDisk
+            | HoldUntil::Committed
+            | HoldUntil::Confirmed
+            | HoldUntil::NextBatch
+            | HoldUntil::EndOfDelay => {}
         }
     }
 
@@ -322,7 +330,9 @@ impl Outbox {
         conn: &mut Conn,
         allowance: SendAllowance,
     ) -> io::Result<()> {
-        let (SendAllowance::UpTo(max_bytes) | SendAllowance::Metered(max_bytes)) = allowance else { return Ok(()) };
+        let (SendAllowance::UpTo(max_bytes) | SendAllowance::Metered(max_bytes)) = allowance else {
+            return Ok(());
+        };
         if self.replies.bytes.is_empty() && conn.is_sent() {
             return Ok(());
         }

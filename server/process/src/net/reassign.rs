@@ -156,7 +156,9 @@ impl IoThread {
                 Mail::Connection(_) | Mail::KeyReady { .. } | Mail::Redirected { .. } => {
                     guard.server.mailboxes.post(0, message)
                 }
-                Mail::Broadcast => guard.server.data.tracking().broadcast(&guard.server.mailboxes, self.index),
+                Mail::Broadcast => {
+                    guard.server.data.tracking().broadcast(&guard.server.mailboxes, self.index)
+                }
                 Mail::ReleaseMemory(_purge) => os::memory::release_free_pages(),
                 // All other messages concern connections, and a parked thread has none.
                 _ => {}

@@ -3,7 +3,7 @@
 use session::{Conn, Receipts, Ticket};
 use std::collections::{BTreeSet, VecDeque};
 use std::mem;
-use store::{Commits, CommitStatus};
+use store::{CommitStatus, Commits};
 
 #[derive(Default)]
 pub(super) struct CommitWaits {
@@ -77,8 +77,11 @@ impl CommitWaits {
         if mem::replace(&mut self.version, version) == version {
             return Default::default();
         }
-        let due =
-            self.receipts.iter().take_while(|(ticket, _)| commits.commit_status(*ticket) != CommitStatus::Pending).count();
+        let due = self
+            .receipts
+            .iter()
+            .take_while(|(ticket, _)| commits.commit_status(*ticket) != CommitStatus::Pending)
+            .count();
         (mem::take(&mut self.tokens), self.receipts.drain(..due).map(|(_, receipts)| receipts).collect())
     }
 

@@ -2,21 +2,21 @@
 
 use super::admission::TOO_MANY_CLIENTS;
 use super::busy_server::BusyResponder;
+use super::guard::BatchGuard;
 use super::input::{self, Input, Parser};
 use super::limits::{close_for_query, is_abandoned, is_query_too_large};
 use super::memory::ClientEviction;
 use super::meter::UsageMeter;
 use super::outbox::{Outbox, Phase};
 use super::pipeline::PipelineLimit;
-use super::guard::BatchGuard;
 use super::{Closed, replication};
 use command_table::Flags;
-use commands::{Batch, ServerConditions, Executor, Invocation, Outcome, CommandSizes, SpecialAccess};
+use commands::{Batch, CommandSizes, Executor, Invocation, Outcome, ServerConditions, SpecialAccess};
 use node::Server;
 use os::clock;
-use protocol::request::{Limits, RequestParser, ParseStep};
+use protocol::request::{Limits, ParseStep, RequestParser};
 use protocol::{Argv, Reply};
-use session::{Conn, Debugger, REPLIES_BYTES, ConnRequest, Session, SessionFlags, Wait};
+use session::{Conn, ConnRequest, Debugger, REPLIES_BYTES, Session, SessionFlags, Wait};
 use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -123,7 +123,11 @@ impl Worker {
     }
 
     /// Runs the commands in the connection's query buffer, and sends the replies.
-    pub(super) fn run_kept_input(&mut self, guard: &mut BatchGuard<'_>, conn: &mut Conn) -> Result<(), Closed> {
+    pub(super) fn run_kept_input(
+        &mut self,
+        guard: &mut BatchGuard<'_>,
+        conn: &mut Conn,
+    ) -> Result<(), Closed> {
         conn.consume(|conn, input| self.run_input(guard, conn, input))?;
         self.end_input(guard, conn)
     }
@@ -143,7 +147,12 @@ impl Worker {
     }
 
     /// Runs the commands in `data`. Returns the number of bytes consumed.
-    fn run_input(&mut self, guard: &mut BatchGuard<'_>, conn: &mut Conn, data: &[u8]) -> Result<usize, Closed> {
+    fn run_input(
+        &mut self,
+        guard: &mut BatchGuard<'_>,
+        conn: &mut Conn,
+        data: &[u8],
+    ) -> Result<usize, Closed> {
         guard.server.replication.check_link(conn);
         if conn.session().is(SessionFlags::MASTER) && !conn.is_waiting() && !conn.is_closing() {
             if guard.server.data.busy().is_any() {
@@ -315,7 +324,12 @@ impl Worker {
 
     /// Runs one command. Returns false if it must run again later, so its bytes must stay in the input.
     #[inline(always)]
-    fn run_command(&mut self, guard: &mut BatchGuard<'_>, conn: &mut Conn, command: &IncomingCommand<'_>) -> bool {
+    fn run_command(
+        &mut self,
+        guard: &mut BatchGuard<'_>,
+        conn: &mut Conn,
+        command: &IncomingCommand<'_>,
+    ) -> bool {
         let outcome = match runs_scripts(conn.session()) {
             true => Outcome::NeedsBusyServer,
             false => self.execute(&mut guard.batch, conn, command, SpecialAccess::default()),
@@ -450,7 +464,8 @@ impl Worker {
         match conn.session_mut().take_request() {
             None => {}
             // Login delays and per-user accounting are suspended during a slow script.
-            Some(ConnRequest::LoginFailed { .. } | ConnRequest::UserChanged) if batch.is(ServerConditions::BUSY) => {}
+            Some(ConnRequest::LoginFailed { .. } | ConnRequest::UserChanged)
+                if batch.is(ServerConditions::BUSY) => {}
             Some(ConnRequest::AwaitIndexes(_)) if conn.session().is(SessionFlags::CLOSE_AFTER_REPLY) => {}
             Some(ConnRequest::LoginFailed { delay_ms }) => {
                 conn.delay_reply(out.split_off(start), clock::steady_ms() + delay_ms as i64)

@@ -19,6 +19,7 @@ use super::{load, prepare};
 use command_table::Mode;
 use config::Settings;
 use disk::{LoadError, aof_names};
+use key_discarder::KeyDiscarder;
 use node::Server;
 use os::{complain, memory, say};
 use persistence::aof::{PlanError, plan};
@@ -28,7 +29,6 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use store::StartupFiles;
-use key_discarder::KeyDiscarder;
 
 pub use aof::check_aof;
 

@@ -1,6 +1,6 @@
 //! The command line: a configuration file, `-` for standard input, and directives.
 
-use crate::process::config_file::{ConfigError, ParsedConfig, ConfigPurpose, secret_args};
+use crate::process::config_file::{ConfigError, ConfigPurpose, ParsedConfig, secret_args};
 use command_table::Mode;
 use config::text_of;
 use os::identity;
@@ -39,7 +39,11 @@ pub fn parse(args: &[String], mode: Mode) -> Result<CliAction, ConfigError> {
     parse_for(ConfigPurpose::Start, args, mode)
 }
 
-pub(super) fn parse_for(purpose: ConfigPurpose, args: &[String], mode: Mode) -> Result<CliAction, ConfigError> {
+pub(super) fn parse_for(
+    purpose: ConfigPurpose,
+    args: &[String],
+    mode: Mode,
+) -> Result<CliAction, ConfigError> {
     match args.first().map(String::as_str) {
         Some("-v" | "--version") => return Ok(CliAction::Version),
         Some("-h" | "--help") => return Ok(CliAction::Help),

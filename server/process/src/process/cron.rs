@@ -10,7 +10,7 @@ use stats::ThreadStats;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use store::{ExpireCycles, Dataset};
+use store::{Dataset, ExpireCycles};
 
 /// The time slice for each expire cycle while catching up between ticks. Replicas and tracking clients are notified
 /// after each slice.
@@ -34,7 +34,8 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
             }
             let began = clock::monotonic();
             let _one_broadcast = server.data.tracking().begin_broadcast_batch(&server.mailboxes);
-            let is_behind = expire(&server.config, &server.data, &mut expiry, EXPIRE_SLICE.min(period / 4), &stats);
+            let is_behind =
+                expire(&server.config, &server.data, &mut expiry, EXPIRE_SLICE.min(period / 4), &stats);
             server.replication.feed(server.data.log(), &server.settings(), clock::now_ms(), &stats);
             stats.cron_nanos.add(began.elapsed().as_nanos() as u64);
             is_behind
@@ -58,7 +59,7 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
         server.disk.start_scheduled_save();
         server.disk.save_restored(&settings);
         if let Some(migrations) = &server.migrations {
-        migrations.cron();
+            migrations.cron();
         }
         if server.searches.demote_foreign_catalog() {
             server.replication.replace_dump_soon();

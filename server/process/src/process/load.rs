@@ -32,7 +32,7 @@ pub fn load(server: &Arc<Server>) -> Result<(), LoadError> {
     server.replication.watched().inspect(|watched| watched.loaded(exclusive.proof()));
     server.data.loading().end_alone(exclusive.proof(), sole);
     if let Some(cluster) = &server.cluster {
-    cluster.note_loaded();
+        cluster.note_loaded();
     }
     drop(exclusive);
     if server.searches.demote_foreign_catalog() {

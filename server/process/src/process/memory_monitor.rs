@@ -11,7 +11,7 @@ use stats::ThreadStats;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use store::Invalidations;
-use store::memory_policy::{BUSY_INTERVAL, Decision, CgroupLimit, PassState, Plan, Policy, Sample};
+use store::memory_policy::{BUSY_INTERVAL, CgroupLimit, Decision, PassState, Plan, Policy, Sample};
 use store::{Throttle, lazyfree};
 use threads::Loading;
 

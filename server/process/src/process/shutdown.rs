@@ -327,7 +327,7 @@ impl ShutdownAttempt<'_> {
         }
         // Stop listening before clients are disconnected.
         if let Some(listeners) = self.server.listeners.get() {
-        listeners.close();
+            listeners.close();
         }
         self.server.http_listeners.close();
         self.server.audit.stopped();

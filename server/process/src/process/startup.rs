@@ -13,7 +13,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// The final configuration of a process.
-pub struct Prepared {
+pub struct PreparedStartup {
     pub(super) config: Config,
     sentinel: Option<sentinel::Conf>,
     /// The words of the `user` and `role` lines.
@@ -23,7 +23,7 @@ pub struct Prepared {
 /// Sets up the process: its directory, log and limits. With `daemonize yes`, only the daemon returns.
 ///
 /// Requires: no other thread is running, because this may fork. A check never forks.
-pub fn prepare(start: Start) -> io::Result<Prepared> {
+pub fn prepare(start: Start) -> io::Result<PreparedStartup> {
     let settings = Settings::from_values(&start.loaded.values);
     let hidden = title::hide_args(&start.secret_args);
     let dir = enter_dir(start.loaded.values.text("dir"))?;
@@ -58,10 +58,10 @@ pub fn prepare(start: Start) -> io::Result<Prepared> {
     let mut config = Config::new(values, file);
     config.is_sentinel = sentinel.is_some();
     config.is_check = purpose == ConfigPurpose::Check;
-    Ok(Prepared { config, sentinel, users: loaded.users })
+    Ok(PreparedStartup { config, sentinel, users: loaded.users })
 }
 
-impl Prepared {
+impl PreparedStartup {
     pub(super) fn into_server(self) -> io::Result<Arc<Server>> {
         let settings = self.config.settings_shared();
         seed_hash(&settings);

@@ -6,7 +6,7 @@ use super::state::{Shared, tick, with_host};
 use crate::engine::{CallResult, Host};
 use lua::{Buffer, Error, FrameInfo, Lua, Result, Table, Value, View, number};
 use protocol::{ArgVec, Argv};
-use session::{DebuggerAction, Debugger};
+use session::{Debugger, DebuggerAction};
 use std::rc::Rc;
 
 /// The maximum depth of nested tables that are shown.

@@ -107,7 +107,8 @@ pub(super) struct SourceLocation {
 
 impl SourceLocation {
     fn at(lua: &Lua, level: usize) -> Option<SourceLocation> {
-        lua.frame(level).map(|frame| SourceLocation { source: frame.source, line: frame.line.map_or(-1, i64::from) })
+        lua.frame(level)
+            .map(|frame| SourceLocation { source: frame.source, line: frame.line.map_or(-1, i64::from) })
     }
 
     /// Returns the location that Redis reports for an error at this stack level. For a native function such as `error`,

@@ -9,7 +9,7 @@ use crate::engine::{Code, Host, Job, RunResult, TickResult};
 use crate::libraries::FunctionSpec;
 use config::Identity;
 use lua::{Error, Lua, Result, Root, Str, StringHash, Table, Value, extensions};
-use os::work_memory::{MemoryCharge, LUA};
+use os::work_memory::{LUA, MemoryCharge};
 use os::{clock, identity, random};
 use protocol::{ArgVec, Argv};
 use std::cell::{Cell, RefCell};
@@ -226,7 +226,9 @@ impl State {
         timeout: Option<Duration>,
     ) -> std::result::Result<Vec<(FunctionSpec, Root)>, ErrorText> {
         self.show_globals(self.loading_fields);
-        self.shared.loading.replace(Some(LibraryLoad::new(timeout.map(|timeout| clock::monotonic() + timeout))));
+        self.shared
+            .loading
+            .replace(Some(LibraryLoad::new(timeout.map(|timeout| clock::monotonic() + timeout))));
         let mark = self.lua.mark();
         let result = self.lua.call(code, &[]).map_err(|error| {
             match ErrorTable::of(&mut self.lua, &self.shared.names, error) {
@@ -315,7 +317,11 @@ impl State {
     fn failure(&mut self, error: Error, name: &[u8]) -> RunResult {
         let lua = &mut self.lua;
         let names = &self.shared.names;
-        let place = if error == Error::Interrupted { SourceLocation::of_script(lua) } else { SourceLocation::of_error(lua, 0) };
+        let place = if error == Error::Interrupted {
+            SourceLocation::of_script(lua)
+        } else {
+            SourceLocation::of_error(lua, 0)
+        };
         match ErrorTable::of(lua, names, error) {
             Ok(ErrorTable { mut text, counted }) => {
                 if let Some(SourceLocation { source, line }) = place {

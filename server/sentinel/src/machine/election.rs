@@ -6,9 +6,9 @@
 use super::early::VOTE_BINDS_MS;
 use super::event::{Cx, LogLevel};
 use super::failover::{Failover, FailoverKind, Stage};
-use super::instance::{Master, Replica, Vote, PeerOpinion};
+use super::instance::{Master, PeerOpinion, Replica, Vote};
 use super::link::ExpectedReply;
-use super::profile::{MasterProfile, EventSubject};
+use super::profile::{EventSubject, MasterProfile};
 use super::{Peer, Shared};
 use crate::settings::{Epoch, SentinelId};
 use std::collections::BTreeMap;

@@ -3,7 +3,7 @@
 use crate::address::Address;
 use crate::hosts::Hosts;
 use crate::timing::Timing;
-use protocol::link::{EndpointsDigest, CloseKind};
+use protocol::link::{CloseKind, EndpointsDigest};
 
 /// The context for one call into the state machine: clocks, resolved host names, random number generator and output
 /// buffer.

@@ -18,7 +18,7 @@ use super::election::MAX_RETRY_DELAY_MS;
 use super::event::{Action, Cx, LogLevel};
 use super::instance::{Master, Reconfiguration, Replica, Server};
 use super::link::ExpectedReply;
-use super::profile::{MasterProfile, EventSubject};
+use super::profile::{EventSubject, MasterProfile};
 use crate::address::Address;
 use crate::info::Role;
 use crate::settings::Epoch;
@@ -515,7 +515,10 @@ impl Server {
             words[0] = profile.options.command(words[0]);
             self.link.send(cx, expected, &words)
         };
-        [("MULTI", &[][..])].iter().chain(commands).all(|command| send(command, ExpectedReply::Logged(command.0)))
+        [("MULTI", &[][..])]
+            .iter()
+            .chain(commands)
+            .all(|command| send(command, ExpectedReply::Logged(command.0)))
             && send(&("EXEC", &[]), expected)
     }
 }

@@ -1,7 +1,7 @@
 //! Hello messages: they introduce other Sentinels, and announce greater epochs and new masters.
 
 use super::event::{Action, Cx, LogLevel};
-use super::instance::{Master, Replica, Server, PeerOpinion};
+use super::instance::{Master, PeerOpinion, Replica, Server};
 use super::link::Link;
 use super::profile::EventSubject;
 use super::{Machine, Peer, Shared};
@@ -96,7 +96,13 @@ impl Machine {
         self.shared.save = true;
         if known {
             let details = format!("ip {} port {} for {id}", cx.hosts.shown(&address.host), address.port);
-            master.profile.emit(cx, LogLevel::Notice, "+sentinel-address-switch", EventSubject::Master, &details);
+            master.profile.emit(
+                cx,
+                LogLevel::Notice,
+                "+sentinel-address-switch",
+                EventSubject::Master,
+                &details,
+            );
         } else {
             self.remove_peers_at(cx, hello, i64::MAX);
         }
@@ -137,7 +143,7 @@ impl Machine {
         let subject = EventSubject::Sentinel(&obsolete, &hello.sentinel);
         master.profile.notice(cx, "+sentinel-invalid-addr", subject);
         for master in self.masters.values_mut() {
-        master.sentinels.remove(&obsolete);
+            master.sentinels.remove(&obsolete);
         }
         self.forget_unused_peers(cx);
     }

@@ -4,7 +4,7 @@ use super::early::{FastFailoverReason, MasterPosition};
 use super::event::{Cx, LogLevel};
 use super::failover::Failover;
 use super::link::Link;
-use super::profile::{MasterProfile, EventSubject};
+use super::profile::{EventSubject, MasterProfile};
 use super::selection::RecentReplIds;
 use crate::address::Address;
 use crate::info::{Info, Role};

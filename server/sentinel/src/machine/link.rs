@@ -3,7 +3,7 @@
 use super::event::{Action, Cx, LinkId, Purpose};
 use super::refusals::ErrorReplyLog;
 use crate::address::Address;
-use protocol::link::{EndpointsDigest, CloseKind, indicates_peer_exit};
+use protocol::link::{CloseKind, EndpointsDigest, indicates_peer_exit};
 use std::collections::VecDeque;
 
 /// The minimum interval between connection attempts, as in Redis.
@@ -218,7 +218,7 @@ impl Link {
     /// Records the server's view of the Pub/Sub connection's endpoints.
     pub(super) fn set_peers_endpoints(&mut self, endpoints: Option<EndpointsDigest>) {
         if let Some(connection) = &mut self.subscription {
-        connection.peers_endpoints = endpoints;
+            connection.peers_endpoints = endpoints;
         }
     }
 

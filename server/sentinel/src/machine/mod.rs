@@ -54,9 +54,9 @@ use crate::address::Address;
 use crate::hello::Hello;
 use crate::notice::WatchState;
 use crate::settings::{Conf, Epoch, GlobalOptions, MasterConf, SentinelId};
-use instance::{Master, Replica, Server, Vote, PeerOpinion};
+use instance::{Master, PeerOpinion, Replica, Server, Vote};
 use link::Link;
-use profile::{MasterProfile, EventSubject};
+use profile::{EventSubject, MasterProfile};
 use protocol::link::CloseKind;
 use std::collections::BTreeMap;
 
@@ -199,7 +199,7 @@ impl Machine {
             Event::LinkDown { link, end } => self.link_down(cx, link, end),
             Event::ConnectRefused { link } => {
                 if let Some(instance) = self.link_mut(link) {
-                instance.refused(cx.steady_ms);
+                    instance.refused(cx.steady_ms);
                 }
                 self.link_down(cx, link, CloseKind::Broken);
             }
@@ -221,7 +221,7 @@ impl Machine {
 
     fn link_down(&mut self, cx: &Cx<'_>, link: LinkId, end: CloseKind) {
         if let Some(instance) = self.link_mut(link) {
-        instance.lost(link, end, cx.steady_ms);
+            instance.lost(link, end, cx.steady_ms);
         }
         self.shared.links.owners.remove(&link);
     }

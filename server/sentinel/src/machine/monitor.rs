@@ -6,8 +6,8 @@ use super::event::{Action, Cx, LinkId, LogLevel, Purpose};
 use super::failover::{Failover, Stage};
 use super::instance::{Master, Server};
 use super::link::{ExpectedReply, GREETING, Link};
-use super::profile::{MasterProfile, EventSubject};
-use super::{Machine, LinkOwner, Peer, Shared};
+use super::profile::{EventSubject, MasterProfile};
+use super::{LinkOwner, Machine, Peer, Shared};
 use crate::address::Address;
 use crate::hello::Hello;
 use crate::info::Role;
@@ -36,7 +36,13 @@ impl Machine {
         }
     }
 
-    pub(super) fn link_up(&mut self, cx: &mut Cx<'_>, id: LinkId, local_ip: &str, endpoints: EndpointsDigest) {
+    pub(super) fn link_up(
+        &mut self,
+        cx: &mut Cx<'_>,
+        id: LinkId,
+        local_ip: &str,
+        endpoints: EndpointsDigest,
+    ) {
         let Some(owner) = self.shared.links.owners.get(&id).cloned() else { return };
         let (user, pass) = self.credentials(&owner);
         let command = |name: &str| match &owner {
@@ -303,7 +309,13 @@ impl Master {
 }
 
 impl Server {
-    fn send_periodic(&mut self, cx: &mut Cx<'_>, profile: &MasterProfile, hello: &Announcement<'_>, info_ms: i64) {
+    fn send_periodic(
+        &mut self,
+        cx: &mut Cx<'_>,
+        profile: &MasterProfile,
+        hello: &Announcement<'_>,
+        info_ms: i64,
+    ) {
         if !self.link.is_connected() || self.link.is_congested() {
             return;
         }
@@ -347,7 +359,13 @@ impl Server {
     }
 
     /// Updates SDOWN.
-    fn check(&mut self, cx: &mut Cx<'_>, profile: &MasterProfile, subject: EventSubject<'_>, other_reason: bool) {
+    fn check(
+        &mut self,
+        cx: &mut Cx<'_>,
+        profile: &MasterProfile,
+        subject: EventSubject<'_>,
+        other_reason: bool,
+    ) {
         let silent = self.link.silence_ms(cx.steady_ms) > profile.options.down_after_ms;
         let is_down = silent || other_reason;
         if is_down && !self.down.is_down {

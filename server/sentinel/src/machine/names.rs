@@ -60,12 +60,12 @@ impl Machine {
         }
         for conf in &changed {
             if let Some(mut master) = self.masters.remove(&conf.name) {
-            master.reset(cx);
+                master.reset(cx);
             }
         }
         self.forget_unused_peers(cx);
         for conf in changed {
-        self.add_master(cx, conf);
+            self.add_master(cx, conf);
         }
         true
     }

@@ -6,7 +6,7 @@ use super::instance::{Master, Reconfiguration, Replica, Vote};
 use super::link::ExpectedReply;
 use super::profile::EventSubject;
 use super::refusals::first_error;
-use super::{Action, Machine, LinkOwner, Shared};
+use super::{Action, LinkOwner, Machine, Shared};
 use crate::address::Address;
 use crate::info::{Info, Role};
 use crate::notice::{RoleState, WatchState};

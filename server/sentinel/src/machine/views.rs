@@ -2,7 +2,7 @@
 
 use super::event::Cx;
 use super::failover::{Failover, FailoverKind, Stage};
-use super::instance::{DownState, Master, Reconfiguration, Replica, Server, PeerOpinion};
+use super::instance::{DownState, Master, PeerOpinion, Reconfiguration, Replica, Server};
 use super::link::Link;
 use super::{CommandError, Machine, Peer};
 use crate::address::Address;
@@ -133,7 +133,13 @@ struct FieldsBuilder {
 
 impl FieldsBuilder {
     /// Begins with the fields that all instances have.
-    fn new(cx: &Cx<'_>, name: &str, address: &Address, run_id: &str, flags: &[(bool, &str)]) -> FieldsBuilder {
+    fn new(
+        cx: &Cx<'_>,
+        name: &str,
+        address: &Address,
+        run_id: &str,
+        flags: &[(bool, &str)],
+    ) -> FieldsBuilder {
         let flags: Vec<&str> = flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| *flag).collect();
         let mut view = FieldsBuilder { now_ms: cx.steady_ms, fields: Vec::new() };
         view.add("name", name);
@@ -262,7 +268,14 @@ impl Master {
         view.fields
     }
 
-    fn sentinel_view(&self, cx: &Cx<'_>, id: &str, watcher: &PeerOpinion, peer: &Peer, users: usize) -> Fields {
+    fn sentinel_view(
+        &self,
+        cx: &Cx<'_>,
+        id: &str,
+        watcher: &PeerOpinion,
+        peer: &Peer,
+        users: usize,
+    ) -> Fields {
         let flags = [
             (watcher.down.is_down, "s_down"),
             (true, "sentinel"),

@@ -111,7 +111,7 @@ fn restart_master_without_data(world: &mut World, master: Host) -> Result<Expect
     let dir = [Dir::Behind(20), Dir::WithoutData, Dir::Lost][world.rng.usize(..3)];
     world.clients.fixed = Some(world.address(master));
     let away_ms = restart(world, &[master], dir)?;
-    // Without its folder, the master does not know that it must wait.
+    // Without its directory, the master does not know that it must wait.
     Ok(Expected { outage_ms: away_ms + HOLD_MS, kept: kept.filter(|_| dir == Dir::Lost) })
 }
 

@@ -2,7 +2,7 @@
 
 use super::server::Link;
 use super::world::{Host, World};
-use protocol::link::{EndpointsDigest, CloseKind};
+use protocol::link::{CloseKind, EndpointsDigest};
 use std::collections::BTreeMap;
 
 /// What the connections to a server pass through.

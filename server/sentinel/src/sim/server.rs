@@ -1,8 +1,8 @@
-//! A simulated Balas server: its role, its data, its folder, and its reply to INFO.
+//! A simulated Balas server: its role, its data, its directory, and its reply to INFO.
 
 use super::data::{Data, Writes};
 use super::world::Host;
-use crate::{Address, PLANNED_START_MS, RestartRules, StartRole, SentinelWatch, WatchState};
+use crate::{Address, PLANNED_START_MS, RestartRules, SentinelWatch, StartRole, WatchState};
 use protocol::lineage::{Lineage, Term};
 
 /// The connection of a replica to its master.
@@ -47,7 +47,7 @@ pub(super) struct Server {
     pub has_history: bool,
     pub master_lost_data: bool,
     pub watch: SentinelWatch,
-    /// The restart rules in the folder.
+    /// The restart rules in the directory.
     pub saved: Option<RestartRules>,
     /// Its last process was a master, and it has accepted no other since.
     pub was_master: bool,

@@ -9,7 +9,7 @@ use crate::{
     Action, Address, Conf, Cx, Event, Hello, Hosts, LinkId, Machine, MasterConf, MasterOptions, Notice,
     Purpose, Reply, Timing,
 };
-use protocol::link::{EndpointsDigest, CloseKind};
+use protocol::link::{CloseKind, EndpointsDigest};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The number of a host. The servers come first, then the Sentinels.
@@ -603,8 +603,7 @@ impl World {
             Process::Server(server) => {
                 let old = server.old_masters.get(chosen % server.old_masters.len().max(1)).cloned();
                 server.master = old.filter(|_| old_file).unwrap_or_else(|| server.master.clone());
-                let dirs =
-                    [Dir::Intact, Dir::Intact, Dir::Behind(20), Dir::WithoutData, Dir::Lost];
+                let dirs = [Dir::Intact, Dir::Intact, Dir::Behind(20), Dir::WithoutData, Dir::Lost];
                 let dir = dirs[self.rng.usize(..dirs.len())];
                 self.start_server(host, dir);
             }

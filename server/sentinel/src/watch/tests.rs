@@ -16,7 +16,10 @@ fn link(bits: u64) -> EndpointsDigest {
 
 /// A Sentinel that knows one replica confirms the master. Returns the link in the reply.
 fn confirm(watch: &mut SentinelWatch, now_ms: i64, sentinel: &str, bits: u64) -> Option<EndpointsDigest> {
-    watch.notice(now_ms, Notice { replicas: 1, link: Some(link(bits)), ..notice(sentinel, RoleVerdict::Master) })
+    watch.notice(
+        now_ms,
+        Notice { replicas: 1, link: Some(link(bits)), ..notice(sentinel, RoleVerdict::Master) },
+    )
 }
 
 /// Returns a master with the direct links 1, 2 and 3 to the Sentinels `a`, `b` and `c`.

@@ -74,7 +74,7 @@ impl Conn {
     /// Marks the wait as answered, so that only the reply that the caller is about to post can end it.
     pub fn answer_wait(&mut self) {
         if let Some(waiting) = &mut self.waiting {
-        waiting.wait = Wait::Answered;
+            waiting.wait = Wait::Answered;
         }
     }
 

@@ -59,7 +59,7 @@ impl Session {
     /// CLIENT CACHING.
     pub fn begin_caching(&mut self) {
         if let Some(options) = &mut self.tracking {
-        options.caching = true;
+            options.caching = true;
         }
     }
 

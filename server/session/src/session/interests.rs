@@ -29,7 +29,7 @@ impl Session {
     /// Makes EXEC fail, if the client is in a transaction.
     pub fn abort_multi(&mut self) {
         if let Some(multi) = &mut self.multi {
-        multi.aborted = true;
+            multi.aborted = true;
         }
     }
 

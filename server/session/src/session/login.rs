@@ -2,7 +2,7 @@
 
 use super::{Session, SessionFlags};
 use crate::request::ConnRequest;
-use acl::{Acl, UserConnectionGuard, User};
+use acl::{Acl, User, UserConnectionGuard};
 use stats::Stats;
 use std::sync::Arc;
 

@@ -29,15 +29,15 @@ pub enum LoadedItem {
 impl Worker<'_> {
     /// Continues the conversion while `continues` returns true. Returns whether none is left.
     fn convert_while(&mut self, continues: impl Fn() -> bool) -> bool {
-        while self.upkeep.conversion.is_some() && continues() {
+        while self.state.conversion.is_some() && continues() {
             self.convert();
         }
-        self.upkeep.conversion.is_none()
+        self.state.conversion.is_none()
     }
 
     /// Converts all keys to the loaded dictionary, unless the current one is better.
     fn try_loaded_dictionary(&mut self) {
-        let Some(dictionary) = self.upkeep.loaded_dictionary.clone() else { return };
+        let Some(dictionary) = self.state.loaded_dictionary.clone() else { return };
         self.convert_while(|| true);
         if let Some(conversion) = self.keyspace.compression().try_dictionary(dictionary) {
             self.begin_conversion(conversion);
@@ -52,7 +52,7 @@ impl Dataset {
         if keyspace.compression().is_on() {
             let mut guard = self.compression_state_of(keyspace);
             let mut worker = Worker::new(self, keyspace, &mut guard);
-            worker.upkeep.loaded_dictionary = Some(dictionary);
+            worker.state.loaded_dictionary = Some(dictionary);
             worker.try_loaded_dictionary();
         }
     }
@@ -70,7 +70,7 @@ impl Dataset {
         self.compress_edited_strings(clock::steady_ms());
         let (mut guard, began) = (self.compression_state_of(keyspace), clock::monotonic());
         let mut worker = Worker::new(self, keyspace, &mut guard);
-        let may_train = worker.upkeep.loaded_dictionary.is_none()
+        let may_train = worker.state.loaded_dictionary.is_none()
             || item == LoadedItem::Command && worker.metrics().is_tight();
         worker.convert_while(|| began.elapsed() < LOADER_TIME_SLICE) && may_train && worker.is_outgrown()
     }
@@ -79,14 +79,15 @@ impl Dataset {
     pub(super) fn forget_loaded_dictionary(&self) {
         let _background = self.gate.enter_background();
         if self.loading.get() == Loading::No
-            && let Some(upkeep) = &mut *self.compression.upkeep.lock()
+            && let Some(state) = &mut *self.compression.state.lock()
         {
-            upkeep.loaded_dictionary = None;
+            state.loaded_dictionary = None;
         }
     }
 
     pub fn review_loaded(&self, keyspace: &Keyspace) {
-        Worker::new(self, keyspace, &mut self.compression_state_of(keyspace)).review(DictionaryPreference::Current, || ());
+        Worker::new(self, keyspace, &mut self.compression_state_of(keyspace))
+            .review(DictionaryPreference::Current, || ());
     }
 
     /// Finishes the work that must be done before commands may evict the loaded keys.
@@ -99,16 +100,19 @@ impl Dataset {
         let has_time = || !self.is_replica() || began.elapsed() < REPLICA_TIMEOUT;
         let mut worker = Worker::new(self, keyspace, &mut guard);
         worker.try_loaded_dictionary();
-        let (metrics, has_dictionary) = (worker.metrics(), worker.upkeep.loaded_dictionary.is_some());
+        let (metrics, has_dictionary) = (worker.metrics(), worker.state.loaded_dictionary.is_some());
         if has_dictionary && !metrics.is_over_limit() {
             // The node that saved these keys has reviewed them.
-            worker.upkeep.schedule.note_review(metrics, 0, false);
+            worker.state.schedule.note_review(metrics, 0, false);
         } else if metrics.is_tight()
             && worker.convert_while(has_time)
-            && worker.upkeep.schedule.has_changed(&metrics)
+            && worker.state.schedule.has_changed(&metrics)
         {
             let needs_any_gain = !has_dictionary && metrics.is_over_limit();
-            worker.review(if needs_any_gain { DictionaryPreference::New } else { DictionaryPreference::Current }, || ());
+            worker.review(
+                if needs_any_gain { DictionaryPreference::New } else { DictionaryPreference::Current },
+                || (),
+            );
             worker.convert_while(has_time);
         }
     }

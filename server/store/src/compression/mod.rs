@@ -14,7 +14,9 @@ pub use loading::LoadedItem;
 use crate::{Dataset, Throttle, exceeds};
 use config::container::{Container, system_memory_bytes};
 use keyspace::Keyspace;
-use keyspace::compression::{RecompressionPass, DictionaryContent, DictionaryPreference, CompressionTotals, ReviewOutcome};
+use keyspace::compression::{
+    CompressionTotals, DictionaryContent, DictionaryPreference, RecompressionPass, ReviewOutcome,
+};
 use keyspace::defrag::PassStatus;
 use os::work_memory::QUEUED;
 use os::{clock, log};
@@ -22,7 +24,7 @@ use parking_lot::{Mutex, MutexGuard};
 use schedule::{Metrics, Schedule};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
-use threads::{WakeSignal, Loading};
+use threads::{Loading, WakeSignal};
 
 /// The `compression` thread's polling interval while keys are being written. Otherwise, `IDLE_INTERVAL` applies.
 const BUSY_INTERVAL: Duration = Duration::from_millis(10);
@@ -121,7 +123,8 @@ impl<'a> Worker<'a> {
         let verdict =
             self.keyspace.compression().review(self.keyspace, preference, &mut self.state.rng, &mut pace);
         let now_ms = clock::steady_ms();
-        let is_renewed = matches!(verdict, ReviewOutcome::Replaced(_)) || preference == DictionaryPreference::New;
+        let is_renewed =
+            matches!(verdict, ReviewOutcome::Replaced(_)) || preference == DictionaryPreference::New;
         self.state.schedule.note_review(Metrics { now_ms, ..before }, now_ms - before.now_ms, is_renewed);
         match verdict {
             ReviewOutcome::Replaced(conversion) => {
@@ -129,7 +132,9 @@ impl<'a> Worker<'a> {
                 self.begin_conversion(conversion);
             }
             ReviewOutcome::Unchanged if !self.state.has_unvisited_keys && !is_renewed => {}
-            ReviewOutcome::Unchanged | ReviewOutcome::Convert => self.begin_conversion(RecompressionPass::default()),
+            ReviewOutcome::Unchanged | ReviewOutcome::Convert => {
+                self.begin_conversion(RecompressionPass::default())
+            }
         }
     }
 
@@ -287,7 +292,7 @@ impl Dataset {
     pub fn must_await_compression(&self) -> bool {
         let must_wait = self.exceeds_memory_limit() && self.is_compression_pending();
         if must_wait && !self.compression.has_waiters.swap(true, Relaxed) {
-            self.compression.bell.ring();
+            self.compression.bell.notify();
         }
         must_wait
     }

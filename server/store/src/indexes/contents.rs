@@ -229,7 +229,13 @@ impl IndexContents {
 
     /// Merges `budget` bytes of input, within the limits passed to [`MergeScheduler::begin`]. Returns false if the work ran out
     /// first.
-    fn merge(&self, merges: &mut MergeScheduler, mut budget: usize, limit_bytes: usize, join_bytes: usize) -> bool {
+    fn merge(
+        &self,
+        merges: &mut MergeScheduler,
+        mut budget: usize,
+        limit_bytes: usize,
+        join_bytes: usize,
+    ) -> bool {
         while budget > 0 && merges.begin(&self.snapshot(), limit_bytes, join_bytes) {
             self.merge_shares.charge(|| {
                 if let Some(complete) = merges.advance(&mut budget) {

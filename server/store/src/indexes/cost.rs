@@ -76,7 +76,7 @@ impl CostShares {
         let weights = self.0.lock();
         let each = nanos as f64 / weights.all.iter().map(|(_, weight)| weight).sum::<u64>() as f64;
         for (payer, weight) in &weights.all {
-        payer.charge((each * *weight as f64) as u64);
+            payer.charge((each * *weight as f64) as u64);
         }
         result
     }

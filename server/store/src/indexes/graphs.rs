@@ -56,7 +56,7 @@ impl Dataset {
             let complete =
                 memory::as_search(|| live.read(&|| false, |index| index.restore_graphs(&loaded.parts)));
             if let Some(complete) = complete {
-            live.change(complete);
+                live.change(complete);
             }
         }
         self.indexes.loaded_graphs.lock().take_if(|current| Arc::ptr_eq(current, &loaded));

@@ -22,7 +22,7 @@ pub(crate) use cost::ChargedUser;
 pub use cost::nanos_charged_to_writers;
 pub use journal::WrittenKeys;
 pub use live::LiveIndex;
-pub(crate) use live::{ScanReason, ScanPosition};
+pub(crate) use live::{ScanPosition, ScanReason};
 pub(crate) use queue::{BEHIND_BYTES, GARBAGE, GROWTH};
 pub use stale::stale_mark;
 
@@ -227,16 +227,16 @@ impl Indexes {
                 earlier.filter(|earlier| !new.as_ref().is_some_and(|new| new.shares_contents(earlier))),
             );
             if let Some(index) = new {
-            set.insert(index);
+                set.insert(index);
             }
         }
         let with_synonyms = taken.names(Kind::Synonyms).filter_map(|part| set.get(part.split_last()?.1));
         for index in with_synonyms {
-        set.update_synonyms(index);
+            set.update_synonyms(index);
         }
         self.install(set, gone);
         for (name, _) in taken.iter(Kind::Index) {
-        self.wake_for(name);
+            self.wake_for(name);
         }
         taken
     }
@@ -258,12 +258,12 @@ impl Indexes {
             .iter(Kind::Index)
             .filter_map(|(name, record)| build(name, record, None, |_| Some(ScanReason::Again)));
         for index in built {
-        set.insert(index);
+            set.insert(index);
         }
         let gone = self.set.load().iter().cloned().collect();
         self.install(set, gone);
         for (name, _) in catalog.iter(Kind::Index) {
-        self.wake_for(name);
+            self.wake_for(name);
         }
     }
 
@@ -312,7 +312,7 @@ impl Indexes {
 
     fn wake(&self) {
         if let Some(indexer) = self.indexer.get() {
-        indexer.unpark();
+            indexer.unpark();
         }
     }
 }

@@ -290,8 +290,9 @@ mod tests {
     fn a_change_of_a_large_document_counts_only_by_its_growth() {
         let mut queue = Queue::default();
         let mut growth_for = |lens: &[Option<usize>]| {
-            lens.iter()
-                .for_each(|len| queue.push(b"key"[..].into(), len.map(document), None, ChargedUser::default()));
+            lens.iter().for_each(|len| {
+                queue.push(b"key"[..].into(), len.map(document), None, ChargedUser::default())
+            });
             let bytes = queue.growth.bytes();
             queue.pop(u64::MAX);
             assert_eq!(queue.growth.bytes(), 0);

@@ -65,9 +65,13 @@ impl<'a> SlotGuards<'a> {
     }
 
     /// Locks all `places`, in order.
-    pub fn all(data: &'a Dataset, places: &mut Vec<DbSlot>, writes: bool) -> Result<SlotGuards<'a>, SlotBusy> {
+    pub fn all(
+        data: &'a Dataset,
+        places: &mut Vec<DbSlot>,
+        writes: bool,
+    ) -> Result<SlotGuards<'a>, SlotBusy> {
         for place in places.iter_mut() {
-        *place = partition(data, *place);
+            *place = partition(data, *place);
         }
         let index = if places.len() < INDEXED_KEYS { None } else { SlotIndex::sort(places) };
         if index.is_none() {

@@ -19,14 +19,26 @@ pub(super) struct RecentKeyUses([usize; 2]);
 impl RecentKeyUses {
     /// Returns the access bits of a key after a lookup.
     #[inline]
-    pub(super) fn lookup(&mut self, key: &[u8], bits: u32, rules: &LookupRules, rng: &mut fastrand::Rng) -> u32 {
+    pub(super) fn lookup(
+        &mut self,
+        key: &[u8],
+        bits: u32,
+        rules: &LookupRules,
+        rng: &mut fastrand::Rng,
+    ) -> u32 {
         self.note(key);
         if rules.touches { rules.access.read(bits, rng) } else { bits }
     }
 
     /// Returns the access bits of a key after write access.
     #[inline]
-    pub(super) fn write(&mut self, key: &[u8], bits: u32, rules: &LookupRules, rng: &mut fastrand::Rng) -> u32 {
+    pub(super) fn write(
+        &mut self,
+        key: &[u8],
+        bits: u32,
+        rules: &LookupRules,
+        rng: &mut fastrand::Rng,
+    ) -> u32 {
         if self.0.contains(&key.as_ptr().addr()) { bits } else { self.lookup(key, bits, rules, rng) }
     }
 

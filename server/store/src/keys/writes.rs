@@ -48,7 +48,7 @@ impl Keys<'_> {
         let Effects { writes, dirty, .. } = &mut *self.effects;
         let uncounted = writes.iter_mut().rev().take_while(|write| write.dirty_before == *dirty);
         for write in uncounted {
-        write.kind = ChangeKind::Quiet;
+            write.kind = ChangeKind::Quiet;
         }
         *dirty += changes as u64;
     }

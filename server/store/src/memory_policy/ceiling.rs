@@ -95,7 +95,8 @@ mod tests {
 
     fn ceiling_mb(fixed_mb: u64, used_mb: u64, resident_mb: u64) -> u64 {
         let (fixed_bytes, used_bytes, resident_bytes) = (fixed_mb * MB, used_mb * MB, resident_mb * MB);
-        CgroupMemory { limit_bytes: 1000 * MB, fixed_bytes, used_bytes, resident_bytes }.ceiling_bytes(0, None)
+        CgroupMemory { limit_bytes: 1000 * MB, fixed_bytes, used_bytes, resident_bytes }
+            .ceiling_bytes(0, None)
             / MB
     }
 

@@ -118,7 +118,9 @@ impl Schedule {
             self.wanted_since_ms = None;
             return false;
         }
-        if pressure == Pressure::Low && now_ms - *self.wanted_since_ms.get_or_insert(now_ms) < MIN_WASTE_AGE_MS {
+        if pressure == Pressure::Low
+            && now_ms - *self.wanted_since_ms.get_or_insert(now_ms) < MIN_WASTE_AGE_MS
+        {
             return false;
         }
         let longer_ms = (4 * self.retry_delay_ms).clamp(FIRST_RETRY_MS, LAST_RETRY_MS);
@@ -142,7 +144,10 @@ impl Schedule {
         } else {
             usage.cpu_percent(settings)
         };
-        DefragPace { cpu_percent, help: if pressure == Pressure::Overfull { OVERFULL_HELP } else { USUAL_HELP } }
+        DefragPace {
+            cpu_percent,
+            help: if pressure == Pressure::Overfull { OVERFULL_HELP } else { USUAL_HELP },
+        }
     }
 
     /// Whether the pass must run without pauses: the container is overfull, or memory is tight and the process has

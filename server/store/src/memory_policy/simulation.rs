@@ -215,7 +215,8 @@ fn the_snapshot_of_a_replica_is_given_up_at_once_and_then_holds_no_writes() {
         Decision::Plan(plan) => (plan.snapshot_limit_bytes, plan.gives_up_snapshot),
         Decision::Purge => panic!("there is no waste"),
     };
-    let full = Sample { snapshot_bytes: Some(11 * MB), at_limit: MemoryLimitAction::Evict, ..Sample::default() };
+    let full =
+        Sample { snapshot_bytes: Some(11 * MB), at_limit: MemoryLimitAction::Evict, ..Sample::default() };
     assert_eq!(plan(&full), (Some(10 * MB), false));
     assert_eq!(plan(&Sample { is_replica: true, ..full.clone() }), (Some(10 * MB), true));
     assert_eq!(plan(&Sample { is_snapshot_given_up: true, ..full }), (None, false));

@@ -39,11 +39,12 @@ impl WorkLimits {
         plan.lag_limit_bytes =
             lag_room.filter(|&room| sample.lag_bytes > room).map(|room| room.max(sample.lag_bytes / 2));
         let snapshot_bytes = sample.snapshot_bytes.unwrap_or(0);
-        let machine =
-            Some(CgroupLimit { bytes: sample.machine_bytes, foreign_bytes: 0 }).filter(|limit| limit.bytes > 0);
+        let machine = Some(CgroupLimit { bytes: sample.machine_bytes, foreign_bytes: 0 })
+            .filter(|limit| limit.bytes > 0);
         let limits = || sample.limits.iter().copied().chain(machine);
-        let has_no_room =
-            |&limit: &CgroupLimit| sample.bus_bytes > room_bytes(sample, limit, sample.bus_bytes + snapshot_bytes);
+        let has_no_room = |&limit: &CgroupLimit| {
+            sample.bus_bytes > room_bytes(sample, limit, sample.bus_bytes + snapshot_bytes)
+        };
         let by_room = limits().filter(has_no_room).map(|limit| percent_of(limit.bytes, MIN_ROOM_PERCENT) / 2);
         let by_maxmemory =
             (settings.maxmemory_bytes > 0).then(|| settings.maxmemory_bytes.max(MIN_LINK_BYTES));

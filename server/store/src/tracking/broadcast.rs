@@ -162,7 +162,7 @@ impl Tracking {
     /// Sends what all threads have collected.
     pub(super) fn broadcast_all(&self, mailboxes: &Mailboxes) {
         for thread in 0..=BACKGROUND_INDEX {
-        self.broadcast(mailboxes, thread);
+            self.broadcast(mailboxes, thread);
         }
     }
 

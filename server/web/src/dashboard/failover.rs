@@ -22,7 +22,11 @@ pub(super) async fn start(poller: &Poller, failover: Failover) -> Result<(), Err
     let shard = overview.shards.iter().find(has_master).ok_or(Error::RolesChanged)?;
     if let Some(name) = &shard.name {
         return poller
-            .call(CommandKind::Failover, poller.seed().clone(), &["SENTINEL", "FAILOVER", name, "COORDINATED"])
+            .call(
+                CommandKind::Failover,
+                poller.seed().clone(),
+                &["SENTINEL", "FAILOVER", name, "COORDINATED"],
+            )
             .await
             .map(drop);
     }

@@ -29,6 +29,7 @@ use hyper::{Method, StatusCode};
 use node::Server;
 use os::clock;
 use parking_lot::Mutex;
+use pollers::{Poller, Pollers};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -36,7 +37,6 @@ use sessions::{Cookie, Login, Sessions};
 use std::sync::Arc;
 use std::time::Duration;
 use transport::ClientAuth;
-use pollers::{Poller, Pollers};
 
 const TRACK_KEYS: &[&str] = &["hotkeys", "start"];
 
@@ -190,7 +190,12 @@ impl Dashboard {
 
     /// Returns the user's poller, if the user may run `commands` on this node. Denials are not logged, because the
     /// dashboard repeats its requests.
-    fn poller(&self, request: &Request, visitor: DashboardUser, commands: &[&[&str]]) -> Result<Arc<Poller>, Error> {
+    fn poller(
+        &self,
+        request: &Request,
+        visitor: DashboardUser,
+        commands: &[&[&str]],
+    ) -> Result<Arc<Poller>, Error> {
         if let Some(denied) = commands.iter().find(|words| !access::is_allowed(&visitor.user, words)) {
             return Err(AccessError::NoPermission(denied.join(" ").to_uppercase()).into());
         }

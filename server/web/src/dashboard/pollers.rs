@@ -115,8 +115,9 @@ impl Pollers {
     /// Returns the poller for these credentials and settings, creating it if necessary.
     pub(super) fn of(&mut self, poller_config: PollerConfig, now_ms: i64) -> Result<Arc<Poller>, Error> {
         let at = self.0.iter().position(|(poller, _)| poller.poller_config.has_login_of(&poller_config));
-        let old =
-            at.map(|at| self.0.remove(at).0).filter(|poller| poller.poller_config.has_settings_of(&poller_config));
+        let old = at
+            .map(|at| self.0.remove(at).0)
+            .filter(|poller| poller.poller_config.has_settings_of(&poller_config));
         let own: Vec<usize> =
             (0..self.0.len()).filter(|&at| self.0[at].0.poller_config.user == poller_config.user).collect();
         if own.len() == POLLERS_PER_USER_MAX && now_ms - self.0[own[0]].1 >= KEPT_MS {
@@ -194,7 +195,8 @@ impl Poller {
 
     /// Starts hot key tracking on all servers, or only on `node`.
     pub(super) async fn track_keys(&self, node: Option<String>) -> Result<(), Error> {
-        let details = self.poller_config.complete(survey::Request { hot_keys: true, node, ..Default::default() });
+        let details =
+            self.poller_config.complete(survey::Request { hot_keys: true, node, ..Default::default() });
         // Poll first, so that the survey has discovered the nodes.
         self.overview(survey::Request::default()).await?;
         let mut polls = self.polls.clone().lock_owned().await;

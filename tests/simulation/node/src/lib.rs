@@ -22,7 +22,7 @@ pub unsafe extern "C" fn balas_server(args: *const *const c_char, count: usize) 
     let mode = if flags.is_empty() { Mode::Server } else { Mode::Sentinel };
     commands::register();
     let served = match cli::parse(&args, mode) {
-        Ok(cli::Asked::Serve(start)) => process::serve(*start),
+        Ok(cli::CliAction::Serve(start)) => process::serve(*start),
         Ok(_) => return 2,
         Err(error) => {
             os::complain!("{error}");

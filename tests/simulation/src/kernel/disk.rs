@@ -30,7 +30,7 @@ impl Kernel {
         result
     }
 
-    /// Cuts off all or a part of what was written to the files of a folder after they were synced. New names of files survive,
+    /// Cuts off all or a part of what was written to the files of a directory after they were synced. New names of files survive,
     /// as with the usual settings of ext4.
     pub(crate) fn lose_unsynced_data(&mut self, dir: &Path) -> io::Result<()> {
         let mut paths = fs::read_dir(dir)?

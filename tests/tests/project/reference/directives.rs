@@ -1,7 +1,7 @@
 //! The page of the directives of a server and of a Sentinel.
 
 use super::code_list;
-use config::{Directive, Effect, Identity, Param, ParamKind, Compatibility};
+use config::{Compatibility, Directive, Effect, Identity, Param, ParamKind};
 use std::collections::BTreeMap;
 
 pub(super) fn page() -> String {

@@ -3,7 +3,7 @@
 use super::code_list;
 use balas_tests::calls::Stage;
 use balas_tests::http;
-use commands::{Metric, Metrics, Group, InfoExposure, PrometheusExposure, MetricKind};
+use commands::{Group, InfoExposure, Metric, MetricKind, Metrics, PrometheusExposure};
 
 const INTRODUCTION: &str = "\
 # Metrics
@@ -15,7 +15,7 @@ A node omits metrics that do not apply to it, such as replica metrics on a maste
 Boolean metrics are 1 or 0. The corresponding INFO field reports the same value, sometimes in a different unit.
 ";
 
-struct Metric {
+struct PageEntry {
     name: &'static str,
     kind: MetricKind,
     help: &'static str,
@@ -34,36 +34,38 @@ struct Scope {
     is_outside_info: bool,
 }
 
-fn collect(metrics: &[Metric], mut scope: Scope, metrics: &mut Vec<Metric>) {
-    for metric in metrics {
-        let is_outside_info = scope.is_outside_info || metric.role.info == InfoExposure::Absent;
-        if let InfoExposure::Line { prefix } = metric.role.info {
-            scope.line = Some(if prefix.is_empty() { metric.name } else { prefix });
+fn collect(fields: &[Metric], mut scope: Scope, metrics: &mut Vec<PageEntry>) {
+    for field in fields {
+        let is_outside_info = scope.is_outside_info || field.role.info == InfoExposure::Absent;
+        if let InfoExposure::Line { prefix } = field.role.info {
+            scope.line = Some(if prefix.is_empty() { field.name } else { prefix });
         }
-        match metric.role.prometheus {
+        match field.role.prometheus {
             PrometheusExposure::Label(label) => scope.labels.push(label),
-            PrometheusExposure::Metric { name, kind, .. } if metrics.iter().all(|known| known.name != name) => {
+            PrometheusExposure::Metric { name, kind, .. }
+                if metrics.iter().all(|known| known.name != name) =>
+            {
                 let mut labels = scope.labels.clone();
                 labels.extend((kind == MetricKind::Histogram).then_some("le"));
                 labels.extend((kind == MetricKind::Summary).then_some("quantile"));
-                let field = if let InfoExposure::Named(field) = metric.role.info { field } else { metric.name };
+                let field = if let InfoExposure::Named(field) = field.role.info { field } else { field.name };
                 let field = (!is_outside_info).then_some(field);
-                metrics.push(Metric {
+                metrics.push(PageEntry {
                     name,
                     kind,
-                    help: metric.help.trim(),
+                    help: field.help.trim(),
                     labels,
                     field,
                     line: scope.line,
                 });
             }
-            _ => collect(metric.members, Scope { is_outside_info, ..scope.clone() }, metrics),
+            _ => collect(field.members, Scope { is_outside_info, ..scope.clone() }, metrics),
         }
     }
 }
 
 /// Returns the headings with their metrics.
-fn sections() -> Vec<(&'static str, Vec<Metric>)> {
+fn sections() -> Vec<(&'static str, Vec<PageEntry>)> {
     let mut sections = Vec::new();
     for section in Metrics::METRICS {
         let mut metrics = Vec::new();
@@ -73,7 +75,7 @@ fn sections() -> Vec<(&'static str, Vec<Metric>)> {
         }
     }
     let (name, help) = web::OMITTED_METRIC;
-    sections[0].1.push(Metric {
+    sections[0].1.push(PageEntry {
         name,
         kind: MetricKind::Gauge,
         help,
@@ -88,12 +90,12 @@ pub(super) fn page() -> String {
     let mut page = INTRODUCTION.to_owned();
     for (heading, metrics) in sections() {
         page += &format!("\n## {heading}\n\n");
-        page.extend(metrics.iter().map(Metric::item));
+        page.extend(metrics.iter().map(PageEntry::item));
     }
     page
 }
 
-impl Metric {
+impl PageEntry {
     /// Whether it stands for several metrics, whose names begin with its own.
     fn is_prefix(&self) -> bool {
         self.name.ends_with('_')
@@ -124,7 +126,7 @@ fn the_metrics_of_a_node_have_the_described_labels_and_fields() {
     let metrics = Vec::from_iter(sections().into_iter().flat_map(|(_, metrics)| metrics));
     for sample in samples.keys() {
         let (name, labels) = sample.split_once('{').unwrap_or((sample, ""));
-        let is_of = |metric: &&Metric| match name.strip_prefix(metric.name) {
+        let is_of = |metric: &&PageEntry| match name.strip_prefix(metric.name) {
             Some("_sum" | "_count" | "_bucket") => {
                 matches!(metric.kind, MetricKind::Histogram | MetricKind::Summary)
             }

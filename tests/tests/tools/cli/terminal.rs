@@ -14,7 +14,7 @@ struct Terminal {
 }
 
 impl Terminal {
-    /// Starts the CLI with the folder of the server as its home.
+    /// Starts the CLI with the directory of the server as its home.
     fn start(server: &Server, line: &str) -> Terminal {
         let pty = Pty::start((0, 0), |command| {
             command.args(["cli", "-p", &server.port.to_string()]).args(line.split_whitespace());

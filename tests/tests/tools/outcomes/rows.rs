@@ -426,7 +426,7 @@ fn sentinel_failover(world: &mut World, verb: &str) -> Case {
     })
 }
 
-/// Returns the ports of the nodes in the folder of `up`.
+/// Returns the ports of the nodes in the directory of `up`.
 fn local_ports(world: &World, kind: &str) -> Vec<u16> {
     let entries = world.dir.join(format!("balas-{kind}")).read_dir().into_iter().flatten().flatten();
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()

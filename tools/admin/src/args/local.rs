@@ -3,7 +3,7 @@
 use clap::Args;
 use common::approval::ConfirmOptions;
 use common::connection::Password;
-use local::options::{Options, Topology, StartCommand};
+use local::options::{Options, StartCommand, Topology};
 use std::ffi::OsString;
 use std::net::IpAddr;
 use std::path::PathBuf;

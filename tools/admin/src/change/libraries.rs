@@ -39,7 +39,8 @@ pub(super) fn load(nodes: &Nodes, code: &[u8]) -> Result<Stage, Error> {
         let digest = digest.clone();
         let masters_left = masters_left.clone();
         stage.steps.push(Step::new(at, text.to_owned(), load).until(move |node| {
-            let has_library = NodeSetup::of(&mut node.client)?.get(SetupCategory::Library, &name) == Some(&digest);
+            let has_library =
+                NodeSetup::of(&mut node.client)?.get(SetupCategory::Library, &name) == Some(&digest);
             if !has_library && masters_left.get() > 0 {
                 return Err(Error::Unhealthy("the library is not listed".into()));
             }

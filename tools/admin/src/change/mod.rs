@@ -83,7 +83,12 @@ fn save(nodes: &Nodes) -> Stage {
         let unsaved = node.setup.unsaved(None).map(|names| format!("save, including changes to {names}"));
         Step::new(at, unsaved.unwrap_or_else(|| "save".to_owned()), Vec::new())
     });
-    Stage::new("Save the users and directives".to_owned(), &[SetupCategory::User, SetupCategory::Directive], None, steps)
+    Stage::new(
+        "Save the users and directives".to_owned(),
+        &[SetupCategory::User, SetupCategory::Directive],
+        None,
+        steps,
+    )
 }
 
 /// Returns the only line of a file, or for `-`, a line of the standard input.

@@ -153,8 +153,9 @@ impl Nodes {
     /// Fails unless every node reports its users and the credentials that it uses for other nodes.
     pub(super) fn require_users(&self) -> Result<(), Error> {
         let tells = |node: &Node, topic| node.setup.topics.contains_key(&topic);
-        let is_silent =
-            |node: &Node| !tells(node, SetupCategory::User) || !node.is_sentinel() && !tells(node, SetupCategory::Directive);
+        let is_silent = |node: &Node| {
+            !tells(node, SetupCategory::User) || !node.is_sentinel() && !tells(node, SetupCategory::Directive)
+        };
         match self.chosen().find(|(_, node)| is_silent(node)) {
             Some((_, node)) => Err(Error::refused(&node.address, "rejects ACL LIST or CONFIG GET")),
             None => Ok(()),

@@ -7,7 +7,7 @@
 
 use super::directives;
 use super::nodes::{Node, Nodes, sentinel_users};
-use super::stages::{TIMEOUT_MS, Stage, Step};
+use super::stages::{Stage, Step, TIMEOUT_MS};
 use client::{Auth, Client, Info};
 use survey::clock::wait_for;
 use survey::sentinel::{address_of, has_flag};
@@ -93,8 +93,12 @@ pub(super) fn keep(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec
 }
 
 fn stage_of(action: &str, nodes: &Nodes, name: &str, holders: &[usize]) -> Stage {
-    let mut stage =
-        Stage::new(format!("{action} {}", SetupCategory::User.naming(&[name])), &[SetupCategory::User], Some(name), []);
+    let mut stage = Stage::new(
+        format!("{action} {}", SetupCategory::User.naming(&[name])),
+        &[SetupCategory::User],
+        Some(name),
+        [],
+    );
     stage.needs_sentinels = holders.iter().any(|&at| nodes.all[at].is_sentinel());
     stage
 }

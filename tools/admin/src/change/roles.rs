@@ -104,7 +104,12 @@ impl<'a> TrialRole<'a> {
     }
 
     /// Fails if `user` would lose a permission that `dependants` need. Tests this on a disabled copy of the user.
-    fn require_permissions(&self, node: &mut Node, user: &str, dependants: &[&DependentClient]) -> Result<(), Error> {
+    fn require_permissions(
+        &self,
+        node: &mut Node,
+        user: &str,
+        dependants: &[&DependentClient],
+    ) -> Result<(), Error> {
         if dependants.is_empty() {
             return Ok(());
         }

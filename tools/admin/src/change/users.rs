@@ -60,7 +60,12 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, given: &str, password: &[u8]) -
         let step = Step::new(at, text, vec![rules::replace_user(&name, &wanted)]);
         steps.push(step.until_setup(move |setup| setup.get(SetupCategory::User, &name) == Some(&new)));
     }
-    Ok(Stage::new(format!("Set {}", SetupCategory::User.naming(&[name])), &[SetupCategory::User], Some(name), steps))
+    Ok(Stage::new(
+        format!("Set {}", SetupCategory::User.naming(&[name])),
+        &[SetupCategory::User],
+        Some(name),
+        steps,
+    ))
 }
 
 pub(super) fn delete(nodes: &mut Nodes, name: &str) -> Result<Stage, Error> {
@@ -77,7 +82,12 @@ pub(super) fn delete(nodes: &mut Nodes, name: &str) -> Result<Stage, Error> {
         let name = name.to_owned();
         steps.push(step.until_setup(move |setup| setup.get(SetupCategory::User, name.as_bytes()).is_none()));
     }
-    Ok(Stage::new(format!("Delete {}", SetupCategory::User.naming(&[name])), &[SetupCategory::User], Some(name), steps))
+    Ok(Stage::new(
+        format!("Delete {}", SetupCategory::User.naming(&[name])),
+        &[SetupCategory::User],
+        Some(name),
+        steps,
+    ))
 }
 
 /// Normalizes the rules and hashes their passwords. If they set no password, adds the passwords that the user has on
@@ -96,8 +106,9 @@ fn complete_rules(nodes: &Nodes, name: &str, given: &str, password: &[u8]) -> Re
     all.extend((!password.is_empty()).then(|| rules::password_rule(password)));
     if !all.iter().any(|rule| rules::is_password(rule) || rule == b"resetpass") {
         let setups = Vec::from_iter(nodes.chosen().map(|(_, node)| (&node.address, &node.setup)));
-        let usual =
-            differences::variants(&setups, SetupCategory::User, name.as_bytes()).into_iter().find_map(|one| one.0);
+        let usual = differences::variants(&setups, SetupCategory::User, name.as_bytes())
+            .into_iter()
+            .find_map(|one| one.0);
         all.extend(rules::passwords(usual.unwrap_or_default()).into_iter().map(Vec::from));
     }
     Ok(all.join(&b' '))
@@ -164,7 +175,11 @@ pub(super) fn clients(node: &mut Node, name: &str) -> Result<Vec<DependentClient
         found.push(DependentClient { who: "this command".to_owned(), login, commands: TOOL_COMMANDS });
     }
     if sentinel_users(&mut node.client)?.values().any(|user| user == name) {
-        found.push(DependentClient { who: "the Sentinels".to_owned(), login: None, commands: SENTINEL_COMMANDS });
+        found.push(DependentClient {
+            who: "the Sentinels".to_owned(),
+            login: None,
+            commands: SENTINEL_COMMANDS,
+        });
     }
     Ok(found)
 }

@@ -2,7 +2,7 @@
 
 use super::{keys, replication, to_cluster};
 use client::{Client, ClientError, Info, Value, attribute};
-use protocol::{UnsupportedType, Module};
+use protocol::{Module, UnsupportedType};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use survey::{Logins, Node, Role};
@@ -136,8 +136,10 @@ impl Inspector<'_> {
     fn sentinel(&mut self) -> CheckResult {
         let options = Info::from_pairs(&self.ask(&["SENTINEL", "CONFIG", "GET", "tls-verify-hostnames"])?);
         if options.text("tls-verify-hostnames") == "yes" {
-            self.report
-                .add(Severity::Note, "Balas verifies hostnames only with 'sentinel tls-verify-hostnames yes'");
+            self.report.add(
+                Severity::Note,
+                "Balas verifies hostnames only with 'sentinel tls-verify-hostnames yes'",
+            );
         }
         Ok(())
     }

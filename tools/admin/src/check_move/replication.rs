@@ -1,6 +1,6 @@
 //! Finds out whether a master accepts a replica, without starting a sync.
 
-use super::inspect::{ServerChecks, Report, Severity};
+use super::inspect::{Report, ServerChecks, Severity};
 use client::{Client, ClientError};
 
 const CONSEQUENCE: &str = "which live migration and 'balas backup' require. Migrate the data with an RDB file or 'balas backup --scan' instead";

@@ -1,6 +1,6 @@
 //! `--to-cluster`: finds features in use that behave differently in a cluster.
 
-use super::inspect::{ServerChecks, Report, Severity, used_commands};
+use super::inspect::{Report, ServerChecks, Severity, used_commands};
 use client::{Client, ClientError, Info, attribute};
 use std::collections::{BTreeMap, BTreeSet};
 use survey::table::plural;

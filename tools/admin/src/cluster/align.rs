@@ -9,7 +9,8 @@ use survey::Error;
 use survey::setup::alignment::{self, MissingSetting};
 use survey::setup::rules::Credentials;
 use survey::setup::{
-    Command, NodeSetup, SetupCategory, bytes_of, command, differences, include_warning, rules, without_arguments,
+    Command, NodeSetup, SetupCategory, bytes_of, command, differences, include_warning, rules,
+    without_arguments,
 };
 
 fn setups(cluster: &mut Cluster) -> Result<Vec<(Address, NodeSetup)>, Error> {
@@ -46,7 +47,11 @@ impl SettingsCopyPlan {
     /// Plans to copy the majority's settings to a new member, unless `keeps_own` is set, and warns about any that are
     /// not copied. Changes no node, but records the [planned](Member::planned) directives, which slot planning depends
     /// on.
-    pub(super) fn plan(cluster: &mut Cluster, new: usize, keeps_own: bool) -> Result<SettingsCopyPlan, Error> {
+    pub(super) fn plan(
+        cluster: &mut Cluster,
+        new: usize,
+        keeps_own: bool,
+    ) -> Result<SettingsCopyPlan, Error> {
         let all = setups(cluster)?;
         let mut others = Vec::from_iter(all.iter().map(|(address, setup)| (address, setup)));
         let (address, own) = others.remove(new);
@@ -115,7 +120,7 @@ impl SettingsCopyPlan {
             return Err(Error::Usage(format!("{error}. To add the node as it is, pass --keep-settings")));
         }
         if let Some(error) = refusal(&replies) {
-        print_line!("Warning: a restart would lose this. {error}");
+            print_line!("Warning: a restart would lose this. {error}");
         }
         let setup = NodeSetup::of(&mut member.client)?;
         match self.changes.iter().find(|change| !change.is_in(&setup)) {
@@ -195,7 +200,10 @@ pub(super) fn require_kept(member: &mut Member, before: &NodeSetup) -> Result<()
     let mut repairs = Vec::from_iter(gaps.iter().map(|gap| (gap.describe(), gap.command())));
     if !before.tells_unsaved() {
         repairs.extend(alignment::extra_users(&after, &[(&address, before)]).into_iter().map(|name| {
-            (format!("the deletion of {}", SetupCategory::User.naming(&[name])), command(&[&"ACL", &"DELUSER", name]))
+            (
+                format!("the deletion of {}", SetupCategory::User.naming(&[name])),
+                command(&[&"ACL", &"DELUSER", name]),
+            )
         }));
     }
     if repairs.is_empty() {

@@ -1,6 +1,6 @@
 //! `announce`: makes a local cluster redirect its clients to mapped ports, such as the random ones of Testcontainers.
 //!
-//! The nodes keep using their own addresses among themselves. So do the tools that open the folder afterward, see
+//! The nodes keep using their own addresses among themselves. So do the tools that open the directory afterward, see
 //! [`Auth::wants_internal_addresses`].
 
 use crate::args::announce::{Announce, PortMapping};

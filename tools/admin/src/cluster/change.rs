@@ -6,7 +6,7 @@ use crate::args::Seed;
 use crate::args::resize::ResizeOptions;
 use client::Address;
 use client::topology::{Node, SlotRange};
-use common::approval::{Approval, ConfirmOptions, AffectedData, Loss, LossPermit, Plan};
+use common::approval::{AffectedData, Approval, ConfirmOptions, Loss, LossPermit, Plan};
 use common::print_line;
 use operations::cluster::{Cluster, require_one_node};
 use operations::event::Event;
@@ -49,12 +49,19 @@ pub(super) struct ClusterOperation<'a> {
 }
 
 impl<'a> ClusterOperation<'a> {
-    pub(super) fn connect(args: &ResizeOptions, interrupt: &'a Interrupt) -> Result<ClusterOperation<'a>, Error> {
+    pub(super) fn connect(
+        args: &ResizeOptions,
+        interrupt: &'a Interrupt,
+    ) -> Result<ClusterOperation<'a>, Error> {
         let options = KeyOptions { is_forced: args.key_by_key, ..KeyOptions::default() };
         Ok(ClusterOperation { options, ..ClusterOperation::at(&args.seed, args.consent, interrupt)? })
     }
 
-    pub(super) fn at(seed: &Seed, consent: ConfirmOptions, interrupt: &'a Interrupt) -> Result<ClusterOperation<'a>, Error> {
+    pub(super) fn at(
+        seed: &Seed,
+        consent: ConfirmOptions,
+        interrupt: &'a Interrupt,
+    ) -> Result<ClusterOperation<'a>, Error> {
         let cluster = Cluster::enter(&seed.node, &seed.login.auth()?)?;
         Ok(ClusterOperation {
             cluster,
@@ -148,7 +155,11 @@ impl<'a> ClusterOperation<'a> {
             for &node in repair.gather_from.iter().chain(&repair.finish_to) {
                 let member = &mut self.cluster.members[node];
                 if let keys @ 1.. = keys::count(member, slots)?.into_iter().fold(0, u64::saturating_add) {
-                    self.plan.losses.push(Loss::deletion(&member.node.address, AffectedData::Duplicates, Some(keys)));
+                    self.plan.losses.push(Loss::deletion(
+                        &member.node.address,
+                        AffectedData::Duplicates,
+                        Some(keys),
+                    ));
                 }
             }
         }

@@ -135,7 +135,7 @@ pub(super) fn run(args: &InspectArgs) -> Result<(), Error> {
         print_line!("All nodes agree, the cluster is healthy.");
     }
     if let Some(warning) = warning {
-    print_line!("{warning}");
+        print_line!("{warning}");
     }
     result
 }

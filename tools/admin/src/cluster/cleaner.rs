@@ -1,6 +1,6 @@
-//! The process that removes a temporary cluster: it kills the nodes and removes the folder.
+//! The process that removes a temporary cluster: it kills the nodes and removes the directory.
 //!
-//! It does so when its standard input is closed, which also happens if `run` is killed, or when the folder is gone. The
+//! It does so when its standard input is closed, which also happens if `run` is killed, or when the directory is gone. The
 //! nodes include those that the user's command has started again.
 
 use local::dir::{Deployment, DeploymentDir, NodeDir};

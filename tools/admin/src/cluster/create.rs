@@ -39,7 +39,11 @@ impl PlannedCluster {
         PlannedCluster::with_layout(nodes, plan::plan(nodes, replicas)?, auth)
     }
 
-    pub(super) fn with_layout(nodes: &[Address], layout: plan::Plan, auth: &Auth) -> Result<PlannedCluster, Error> {
+    pub(super) fn with_layout(
+        nodes: &[Address],
+        layout: plan::Plan,
+        auth: &Auth,
+    ) -> Result<PlannedCluster, Error> {
         let mut members = Vec::with_capacity(nodes.len());
         for address in nodes {
             require_one_node(address, auth)?;

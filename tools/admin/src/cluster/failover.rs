@@ -10,7 +10,7 @@ use super::{check, counter};
 use crate::args::FailoverTest;
 use client::topology::{Node, View};
 use client::{Address, Auth, Client, Router, Value};
-use common::approval::{Approval, ConfirmOptions, AffectedData, Keys, Loss, LossPermit, Plan};
+use common::approval::{AffectedData, Approval, ConfirmOptions, Keys, Loss, LossPermit, Plan};
 use common::{output, print_line};
 use local::dir::{Deployment, DeploymentDir, NodeDir, Role};
 use local::process::{self, Launcher};

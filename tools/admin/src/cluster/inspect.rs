@@ -2,17 +2,20 @@
 
 use super::report::Report;
 use super::{check, status};
-use crate::args::Inspect;
+use crate::args::InspectArgs;
 use common::invocation::{program, shell_word};
 use common::{print_line, problems};
-use local::options::Shape;
+use local::options::Topology;
 use local::process;
 use survey::{Error, Survey, rules};
 
-pub(super) fn run(args: &Inspect, inspect_cluster: fn(&Inspect) -> Result<(), Error>) -> Result<(), Error> {
+pub(super) fn run(
+    args: &InspectArgs,
+    inspect_cluster: fn(&InspectArgs) -> Result<(), Error>,
+) -> Result<(), Error> {
     let Some(dir) = &args.dir else { return inspect_cluster(args) };
     let result =
-        if Shape::of(dir) == Shape::Server { inspect_server(args) } else { inspect_cluster(args) };
+        if Topology::of(dir) == Topology::Server { inspect_server(args) } else { inspect_cluster(args) };
     match result {
         Err(error) if dir.nodes.iter().any(|node| process::pid_of(node).is_none()) => {
             let dir = dir.path.to_string_lossy();
@@ -26,7 +29,7 @@ pub(super) fn run(args: &Inspect, inspect_cluster: fn(&Inspect) -> Result<(), Er
     }
 }
 
-fn inspect_server(args: &Inspect) -> Result<(), Error> {
+fn inspect_server(args: &InspectArgs) -> Result<(), Error> {
     let address = &args.seed.node;
     let survey = Survey::of_server(address, &args.seed.login.auth()?)?;
     let info = survey.info_at(address)?;

@@ -84,7 +84,11 @@ fn weight_of(cluster: &Cluster, master: usize, given: &[(String, f32)]) -> f32 {
 }
 
 /// Returns `None` if only the number of slots matters.
-fn measure(cluster: &mut Cluster, args: &Rebalance, interrupt: &Interrupt) -> Result<Option<SlotLoads>, Error> {
+fn measure(
+    cluster: &mut Cluster,
+    args: &Rebalance,
+    interrupt: &Interrupt,
+) -> Result<Option<SlotLoads>, Error> {
     Ok(Some(match args.by {
         BalanceMetric::Slots => return Ok(None),
         BalanceMetric::Keys => SlotLoads {

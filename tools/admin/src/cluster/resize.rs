@@ -11,7 +11,7 @@ use common::approval::{AffectedData, Keys, LossPermit};
 use common::print_line;
 use operations::cluster::{Cluster, Member, require_one_node};
 use operations::plan::recovery;
-use operations::plan::resize::{ResizePlanner, PlannedNode, Membership};
+use operations::plan::resize::{Membership, PlannedNode, ResizePlanner};
 use operations::{creator, losses, membership, steady};
 use survey::table::plural;
 use survey::{Error, Interrupt};
@@ -118,7 +118,11 @@ fn finish_meeting(changer: &mut ClusterOperation<'_>, address: &Address) -> Resu
 }
 
 /// Returns the master of the new node, if it becomes a replica.
-fn choose_master(changer: &mut ClusterOperation<'_>, args: &AddNode, new: &Member) -> Result<Option<usize>, Error> {
+fn choose_master(
+    changer: &mut ClusterOperation<'_>,
+    args: &AddNode,
+    new: &Member,
+) -> Result<Option<usize>, Error> {
     let in_need = facts_of(&mut changer.cluster).masters_in_need(&new.node.id).first().copied();
     let cluster = &changer.cluster;
     let master = match &args.replica_of {

@@ -13,7 +13,7 @@ use super::change::ClusterOperation;
 use crate::args::roles::Restart;
 use client::topology::Node;
 use client::{Address, Info};
-use common::approval::{Approval, AffectedData, Keys, Loss, LossPermit, Plan};
+use common::approval::{AffectedData, Approval, Keys, Loss, LossPermit, Plan};
 use common::print_line;
 use local::down::loss_at_stop;
 use operations::cluster::Cluster;

@@ -28,15 +28,15 @@ pub(super) fn run(args: &Run, interrupt: &Interrupt) -> Result<ExitCode, Error> 
     let blueprint = DeploymentTemplate::new(&options)?;
     let mut cluster = TempDeployment::start(&blueprint, interrupt)?;
     interrupt.check()?;
-    let mut child =
-        match Command::new(program).args(program_args).envs(variables(&cluster.local.dir)).spawn() {
-            Ok(child) => child,
-            Err(error) => {
-                let code = if error.kind() == io::ErrorKind::NotFound { 127 } else { 126 };
-                print_error!("balas: {}", Error::file("start", program, error));
-                return Ok(ExitCode::from(code));
-            }
-        };
+    let mut child = match Command::new(program).args(program_args).envs(variables(&cluster.local.dir)).spawn()
+    {
+        Ok(child) => child,
+        Err(error) => {
+            let code = if error.kind() == io::ErrorKind::NotFound { 127 } else { 126 };
+            print_error!("balas: {}", Error::file("start", program, error));
+            return Ok(ExitCode::from(code));
+        }
+    };
     let status = wait(&mut child, &mut cluster.local, interrupt)
         .map_err(|error| Error::file("wait for", program, error))?;
     let code = status.code().or(status.signal().map(|signal| 128 + signal));

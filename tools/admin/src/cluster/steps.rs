@@ -8,7 +8,7 @@ use common::approval::{Approval, LossPermit};
 use common::print_line;
 use operations::cluster::Cluster;
 use operations::job::SlotAssignment;
-use operations::plan::resize::{ResizePlanner, Membership, Step};
+use operations::plan::resize::{Membership, ResizePlanner, Step};
 use operations::{losses, membership, replicas, steady};
 use survey::{Error, Interrupt};
 
@@ -140,8 +140,9 @@ impl Runner<'_, '_> {
             }
             Step::Move { masters, transfers } => {
                 let id = |master: usize| facts.node(masters[master]).id.clone();
-                let goals =
-                    transfers.iter().map(|one| SlotAssignment { target: id(one.target), slots: one.slots.clone() });
+                let goals = transfers
+                    .iter()
+                    .map(|one| SlotAssignment { target: id(one.target), slots: one.slots.clone() });
                 changer.reach(&Vec::from_iter(goals), approval)
             }
             Step::Leave => leave(&mut changer.cluster, facts.node(subject), approval, changer.interrupt),

@@ -28,7 +28,10 @@ pub(super) struct TempDeployment<'a> {
 
 impl<'a> TempDeployment<'a> {
     /// Starts the nodes, and waits until the deployment is healthy.
-    pub(super) fn start(blueprint: &'a DeploymentTemplate<'a>, interrupt: &'a Interrupt) -> Result<Self, Error> {
+    pub(super) fn start(
+        blueprint: &'a DeploymentTemplate<'a>,
+        interrupt: &'a Interrupt,
+    ) -> Result<Self, Error> {
         blueprint.print_notes();
         for _ in 1..ATTEMPTS_MAX {
             match TempDeployment::try_start(blueprint, interrupt) {
@@ -59,8 +62,7 @@ impl<'a> TempDeployment<'a> {
         self.local.kill(|_| true);
         self.local.dir.nodes.iter().try_for_each(|node| dir::remove(&node.path))?;
         let DeploymentTemplate { record, options, .. } = self.blueprint;
-        self.local.dir =
-            DeploymentDir::create(&self.local.dir.path, &self.nodes, record, options.tls)?;
+        self.local.dir = DeploymentDir::create(&self.local.dir.path, &self.nodes, record, options.tls)?;
         self.start_new_nodes()
     }
 

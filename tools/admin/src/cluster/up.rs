@@ -1,6 +1,6 @@
-//! `up`: starts a local cluster, which is new or already exists in the folder.
+//! `up`: starts a local cluster, which is new or already exists in the directory.
 //!
-//! 1. Find the cluster in the folder, or create the folders of a new one. Renew certificates that expire soon.
+//! 1. Find the cluster in the directory, or create the directories of a new one. Renew certificates that expire soon.
 //! 2. Start all nodes that do not run.
 //! 3. Create the cluster if it is new, and wait until it is healthy.
 //! 4. Open the HTTP ports, and print the nodes. With `--detach`, end here.

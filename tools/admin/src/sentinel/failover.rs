@@ -6,11 +6,11 @@
 //! 3. Stop the clients, and look for their confirmed writes on the new master.
 
 use super::check::{self, SUBJECT};
-use super::handover::{self, CompletedFailover, Handover, FailoverMethod};
+use super::handover::{self, CompletedFailover, FailoverMethod, Handover};
 use super::writer::{MasterLookup, Target, Writer};
 use crate::args::{SentinelFailover, SentinelFailoverTest};
 use client::Address;
-use common::approval::{Approval, AffectedData, Keys, Loss, LossPermit, Plan};
+use common::approval::{AffectedData, Approval, Keys, Loss, LossPermit, Plan};
 use common::{output, print_line, problems};
 use serde_json::json;
 use std::io::IsTerminal;
@@ -109,7 +109,12 @@ fn approve(
 }
 
 /// Prints the results. Lost writes are an error.
-fn report(name: &str, old: &Address, failover: &CompletedFailover, writers: [Writer<'_>; 2]) -> Result<(), Error> {
+fn report(
+    name: &str,
+    old: &Address,
+    failover: &CompletedFailover,
+    writers: [Writer<'_>; 2],
+) -> Result<(), Error> {
     print_line!(
         "{name}: {} replaced {old} after {} ms. After {} ms, all other servers were its replicas.\n",
         failover.master,

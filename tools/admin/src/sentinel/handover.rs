@@ -13,7 +13,7 @@
 use super::check;
 use super::writer::master_address;
 use client::{Address, Client, Info, Timeouts, printable};
-use common::approval::{Approval, AffectedData, Keys, Loss};
+use common::approval::{AffectedData, Approval, Keys, Loss};
 use common::print_line;
 use operations::replicas;
 use std::time::Duration;
@@ -56,7 +56,10 @@ impl FailoverMethod {
         };
         let obstacle = RejectedCommands::of(group).of_handover.into_iter().next();
         obstacle.map_or_else(
-            || FailoverMethod::Coordinated { sentinel: sentinel.clone(), aborts_soon: answer.abilities.aborts_soon },
+            || FailoverMethod::Coordinated {
+                sentinel: sentinel.clone(),
+                aborts_soon: answer.abilities.aborts_soon,
+            },
             FailoverMethod::Paused,
         )
     }
@@ -104,8 +107,11 @@ enum Outcome {
 impl Handover<'_> {
     pub(super) fn run(&self, approval: &Approval, interrupt: &Interrupt) -> Result<CompletedFailover, Error> {
         interrupt.check()?;
-        let address =
-            if let FailoverMethod::Coordinated { sentinel, .. } = &self.method { sentinel } else { self.seed };
+        let address = if let FailoverMethod::Coordinated { sentinel, .. } = &self.method {
+            sentinel
+        } else {
+            self.seed
+        };
         let sentinel = &mut Client::open(address, &self.logins.sentinels)?;
         if master_address(sentinel, self.name)? != *self.old {
             return Err(Error::refused(self.old, "is no longer the master, so no failover was requested"));

@@ -1,6 +1,6 @@
-//! `up`: starts a master, replicas and Sentinels on this machine, which are new or already exist in the folder.
+//! `up`: starts a master, replicas and Sentinels on this machine, which are new or already exist in the directory.
 //!
-//! 1. Find the nodes in the folder, or create the folders of new ones. Renew certificates that expire soon.
+//! 1. Find the nodes in the directory, or create the directories of new ones. Renew certificates that expire soon.
 //! 2. Start the servers that do not run, and wait until the master knows its replicas. Sentinels find replicas there.
 //! 3. Start the Sentinels that do not run, and wait until a failover would succeed.
 //! 4. Print the nodes. With `--detach`, end here.
@@ -70,11 +70,7 @@ fn set_hello_period(local: &LocalDeployment<'_>, ms: u64) -> Result<(), Error> {
 }
 
 /// Waits until a failover would succeed.
-fn wait_healthy(
-    dir: &DeploymentDir,
-    auth: &Auth,
-    interrupt: &Interrupt,
-) -> Result<SentinelGroup, Error> {
+fn wait_healthy(dir: &DeploymentDir, auth: &Auth, interrupt: &Interrupt) -> Result<SentinelGroup, Error> {
     let seed =
         dir.with_role(Role::Sentinel).next().expect("this kind of deployment has a Sentinel").address();
     wait_until_solved("failover to become possible", HEALTHY_TIMEOUT_MS, POLL_MS, interrupt, || {
@@ -86,8 +82,7 @@ fn wait_healthy(
 
 /// Describes a new Sentinel that has not found all nodes yet. A failover can be possible before that.
 fn still_discovering(group: &SentinelGroup, dir: &DeploymentDir) -> Option<String> {
-    let (servers, sentinels) =
-        (dir.with_role(Role::Server).count(), dir.with_role(Role::Sentinel).count());
+    let (servers, sentinels) = (dir.with_role(Role::Server).count(), dir.with_role(Role::Sentinel).count());
     let lacks_nodes = |view: &View| view.replicas.len() + 1 < servers || view.sentinel_count() < sentinels;
     let (address, _) =
         group.answers().find(|(_, answer)| dir.is_new() && answer.views.iter().any(lacks_nodes))?;

@@ -4,7 +4,7 @@ use common::print_line;
 use common::progress::counted;
 use survey::table::Align::{Left, Right};
 use survey::table::{Table, bytes};
-use survey::usage::{MemoryUsage, Compression, NamedUsage, Prefix, Report};
+use survey::usage::{Compression, MemoryUsage, NamedUsage, Prefix, Report};
 
 /// The maximum number of prefixes shown under one parent.
 const PREFIXES_MAX: usize = 15;

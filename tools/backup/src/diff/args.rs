@@ -131,7 +131,11 @@ macro_rules! side_options {
                     tls,
                     ..uri
                 };
-                SideSettings { access, master: self.master.clone(), sentinel_password: self.sentinel_password.clone() }
+                SideSettings {
+                    access,
+                    master: self.master.clone(),
+                    sentinel_password: self.sentinel_password.clone(),
+                }
             }
         }
     };
@@ -143,7 +147,8 @@ side_options!(SideBOptions, "b-", "B");
 impl Args {
     /// Returns the settings of each side that is an address.
     pub(super) fn servers(&self) -> [Option<SideSettings>; 2] {
-        let [a, b] = [&self.first, &self.second].map(|path| common::connection::SeedLocation::address_in(path));
+        let [a, b] =
+            [&self.first, &self.second].map(|path| common::connection::SeedLocation::address_in(path));
         [a.map(|uri| self.of_a.over(uri)), b.map(|uri| self.of_b.over(uri))]
     }
 }

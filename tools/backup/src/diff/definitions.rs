@@ -102,7 +102,12 @@ pub(super) fn compare(sides: [&[Definitions]; 2], report: &mut Report) {
 ///
 /// Each master needs its own copy, so B differs if it only partly has what all of A has. If A only partly has it, B loses
 /// nothing: a backup has the same gaps, and a restore fills them.
-fn compare_named(kind: &'static str, plural: &str, sides: [Vec<&DefinitionMap>; 2], report: &mut Report) -> u64 {
+fn compare_named(
+    kind: &'static str,
+    plural: &str,
+    sides: [Vec<&DefinitionMap>; 2],
+    report: &mut Report,
+) -> u64 {
     let all = || sides.iter().flatten();
     let gaps = [0, 1].map(|side| sides[side].iter().find_map(|named| named.gap.as_ref()));
     if let Some((side, reason)) = NAMES.into_iter().zip(gaps).find_map(|(side, gap)| Some((side, gap?))) {

@@ -7,7 +7,7 @@ use super::side::{Side, clocks};
 use crate::timeout::{sleep, unix_ms};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
-use records::{Mismatch, CompareRules, Stage, SuspectKey, Verdict};
+use records::{CompareRules, Mismatch, Stage, SuspectKey, Verdict};
 use survey::Error;
 use survey::clock::{POLL_MS, Stopwatch};
 use survey::table::plural;
@@ -55,7 +55,10 @@ impl Rechecker<'_> {
     }
 
     fn rules(&self, key: &[u8], unix_ms: i64) -> CompareRules {
-        CompareRules { now_ms: clocks(self.sides, Slot::of(key), unix_ms), tolerance_ms: self.args.ttl_tolerance }
+        CompareRules {
+            now_ms: clocks(self.sides, Slot::of(key), unix_ms),
+            tolerance_ms: self.args.ttl_tolerance,
+        }
     }
 
     pub(super) fn add(
@@ -149,7 +152,8 @@ impl Rechecker<'_> {
         few.iter_mut().for_each(SuspectKey::begin_anew);
         for steps in 1.. {
             self.step(few, queue, stage)?;
-            if steps >= 2 && (watch.elapsed_ms() >= wait_ms || !few.iter().any(SuspectKey::waits_for_replica)) {
+            if steps >= 2 && (watch.elapsed_ms() >= wait_ms || !few.iter().any(SuspectKey::waits_for_replica))
+            {
                 break;
             }
         }

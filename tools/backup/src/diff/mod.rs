@@ -20,8 +20,8 @@ mod side;
 pub use args::Args;
 
 use crate::deployment::Kind;
-use crate::timeout::sleep;
 use crate::scanning::Node;
+use crate::timeout::sleep;
 use args::SideSettings;
 use common::parallel::in_parallel;
 use common::{output, print_error};
@@ -137,7 +137,11 @@ fn databases(own: &[Option<SideSettings>; 2], map: Option<DatabaseMap>) -> Resul
     }
 }
 
-fn open(own: [Option<SideSettings>; 2], databases: Option<[u64; 2]>, args: &Args) -> Result<[Side; 2], Error> {
+fn open(
+    own: [Option<SideSettings>; 2],
+    databases: Option<[u64; 2]>,
+    args: &Args,
+) -> Result<[Side; 2], Error> {
     let has_tls = own.iter().flatten().any(|own| own.access.uses_tls());
     let open = |own: Option<SideSettings>, path| {
         Ok::<_, Error>(match own {

@@ -96,7 +96,8 @@ impl Checkpoint {
             call(target, &[b"DEL", CHECKPOINT_KEY])?;
         }
         for node in &target.without_slots {
-            let _ = Client::open(node, &with_short_timeout(target.auth())).and_then(|mut client| client.request(&END));
+            let _ = Client::open(node, &with_short_timeout(target.auth()))
+                .and_then(|mut client| client.request(&END));
         }
         target.retry(|target| {
             let mut masters = target.masters.iter_mut().filter(|master| {

@@ -23,7 +23,8 @@ pub(super) fn run(target: &mut Target, job: &Job, libraries: u64) -> Result<(), 
     let sent = job.contents.keys;
     let present = target.keys().saturating_sub(checkpoints);
     let was_empty = job.mode == Mode::Refuse && job.scope.db.is_none() || job.replaces_all();
-    let absent = if was_empty && sent == present { AbsentKeys::default() } else { look_for_keys(target, job)? };
+    let absent =
+        if was_empty && sent == present { AbsentKeys::default() } else { look_for_keys(target, job)? };
     if let Some(key) = absent.first_missing {
         return Err(Error::Unhealthy(format!(
             "the target is missing {} of the {sent} keys, such as '{}'. They were evicted, or deleted by clients",

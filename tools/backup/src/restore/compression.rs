@@ -2,7 +2,7 @@
 
 use super::Job;
 use super::target::{Master, Target};
-use keyspace::compression::{DictionaryContent, Meter, Reservoir, TRAINING_BYTES, train};
+use keyspace::compression::{DictionaryContent, Reservoir, SizeMeter, TRAINING_BYTES, train};
 use keyspace::types::allocated;
 use keyspace::{Entry, NewValue};
 use records::Key;
@@ -80,7 +80,7 @@ pub(super) fn measure(
     }
     let mut trained = if trains { train_dictionaries(&masters, job)? } else { Vec::new() }.into_iter();
     let candidate = |dictionary: DictionaryContent| {
-        (Meter::new(dictionary.clone()), Measurement { dictionary, ..Measurement::default() })
+        (SizeMeter::new(dictionary.clone()), Measurement { dictionary, ..Measurement::default() })
     };
     let mut candidates = Vec::from_iter(masters.iter().map(|master| {
         let saved = saved_dictionary(master, job).cloned();

@@ -7,7 +7,7 @@ use common::approval::Keys;
 use keyspace::Type;
 use keyspace::types::hash::HashValue;
 use keyspace::types::json::JsonValue;
-use persistence::rdb::{ValueBody, RawKey};
+use persistence::rdb::{RawKey, ValueBody};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 use records::ReadError;

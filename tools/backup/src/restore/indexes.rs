@@ -5,7 +5,7 @@ use super::target::Target;
 use super::{Job, Mode};
 use crate::index_info;
 use client::{Value, field, printable};
-use common::approval::{Approval, AffectedData, Effect, Loss, Plan};
+use common::approval::{AffectedData, Approval, Effect, Loss, Plan};
 use common::print_line;
 use persistence::index_catalog::{Catalog, Kind};
 use persistence::rdb::Recipient;

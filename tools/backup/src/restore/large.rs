@@ -5,7 +5,7 @@ use super::target::{CLOCK_MARGIN_MS, Master, Target};
 use crate::archive::RdbFile;
 use client::{Value, printable};
 use keyspace::Type;
-use persistence::rdb::{ValueBody, RawEncoding, RawKey};
+use persistence::rdb::{RawEncoding, RawKey, ValueBody};
 use persistence::rebuild;
 use protocol::{Reply, Resp};
 use records::{Key, PAYLOAD_AT, ReadError, with_command};

@@ -3,7 +3,7 @@
 use super::Job;
 use super::target::{Master, Target};
 use client::printable;
-use common::approval::{Approval, AffectedData, Effect, Loss, Plan};
+use common::approval::{AffectedData, Approval, Effect, Loss, Plan};
 use persistence::rdb::functions;
 use protocol::slot_set::SlotSet;
 use survey::Error;

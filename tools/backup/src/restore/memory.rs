@@ -91,8 +91,12 @@ fn find_room(
     is_unchecked: bool,
 ) -> Result<MemoryAllowance, Error> {
     let has_checkpoint = Checkpoint::in_key(target)?.is_some();
-    let mut room =
-        MemoryAllowance { is_unchecked, measurements, stream_bytes_max: BUFFERED_BYTES_MAX, ..MemoryAllowance::default() };
+    let mut room = MemoryAllowance {
+        is_unchecked,
+        measurements,
+        stream_bytes_max: BUFFERED_BYTES_MAX,
+        ..MemoryAllowance::default()
+    };
     for master in &mut target.masters {
         let (name, limit) = lowest_limit(&master.info, &LIMITS).unwrap_or(("", u64::MAX));
         let checkpoints = u64::from(has_checkpoint && master.slots.contains(Slot::of(CHECKPOINT_KEY)));

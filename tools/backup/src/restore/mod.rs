@@ -31,7 +31,7 @@ use crate::series;
 use changes::Changes;
 use checkpoint::Checkpoint;
 use client::RestoreState;
-use common::approval::{Approval, AffectedData, Effect, Loss, LossPermit, Plan};
+use common::approval::{AffectedData, Approval, Effect, Loss, LossPermit, Plan};
 use common::progress::counted;
 use common::{print_error, print_line};
 use protocol::Slot;
@@ -74,13 +74,13 @@ impl Job {
         let mut hash =
             Sha256::new().chain_update(self.contents.sha256s.concat()).chain_update([self.mode as u8]);
         if let Some(pattern) = &self.selection.pattern {
-        hash.update([b"match ", &pattern[..]].concat());
+            hash.update([b"match ", &pattern[..]].concat());
         }
         if let Some(db) = &self.selection.db {
-        hash.update(format!("db {db}"));
+            hash.update(format!("db {db}"));
         }
         if let Some(map) = &self.map {
-        hash.update(format!("from {}", map.from));
+            hash.update(format!("from {}", map.from));
         }
         SlotSet::all()
             .without(&self.selection.slots)

@@ -1,8 +1,8 @@
 //! The directory of a new backup. Files get their final names only once all are complete, with the manifest last.
 
 use crate::manifest::{self, Manifest};
-use crate::timeout;
 use crate::storage::{Location, NewFile, UNFINISHED};
+use crate::timeout;
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use std::fs::{self, File};

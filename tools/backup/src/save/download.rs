@@ -3,13 +3,13 @@
 use super::directory::Directory;
 use super::source::{Deadline, Position, Source};
 use crate::manifest::{ManifestFile, hex};
-use crate::timeout;
 use crate::storage::NewFile;
+use crate::timeout;
 use client::snapshot::{self, Payload};
 use client::topology::SlotRange;
 use client::{Address, ClientError, Connection, printable};
 use indicatif::ProgressBar;
-use persistence::rdb::{ScanMode, RdbError};
+use persistence::rdb::{RdbError, ScanMode};
 use protocol::slot_set::SlotSet;
 use records::{ReadError, Record};
 use ring::digest::{Context, SHA256};

@@ -1,7 +1,7 @@
 //! Tells the nodes the time of their last backup, which they show as a metric.
 
 use crate::args::Backup;
-use crate::deployment::{Deployment, Kind, with_short_timeout, online_replicas};
+use crate::deployment::{Deployment, Kind, online_replicas, with_short_timeout};
 use client::{Address, Auth, Client};
 use common::parallel::in_parallel;
 use survey::Error;
@@ -19,7 +19,9 @@ pub(super) fn report(deployment: &mut Deployment, args: &Backup, unix_ms: i64) {
     }
     let auth = deployment.auth();
     let _ = in_parallel(&layout.shards, |shard| {
-        in_parallel(tell(&shard.master, auth, unix_ms)?, |replica| tell(&replica, &with_short_timeout(auth), unix_ms))
+        in_parallel(tell(&shard.master, auth, unix_ms)?, |replica| {
+            tell(&replica, &with_short_timeout(auth), unix_ms)
+        })
     });
 }
 

@@ -6,9 +6,9 @@ use super::{Failure, SavedBackup};
 use crate::args::Backup;
 use crate::deployment::{Deployment, Layout, with_short_timeout};
 use crate::manifest::{ManifestFile, hex};
-use crate::timeout;
 use crate::scanning::{AbortFlag, Node, check_layout, in_few_threads};
 use crate::storage::NewFile;
+use crate::timeout;
 use client::RestoreState;
 use common::parallel::in_parallel;
 use common::{print_error, print_line, progress};
@@ -74,7 +74,11 @@ pub(super) fn attempt(
 fn connect(deployment: &mut Deployment, args: &Backup) -> Result<(SlotOwnership, Vec<Node>), Error> {
     let layout = layout(deployment, args)?;
     let pace = Arc::new(RateLimiter::new(args.rate));
-    let owners = if args.only_node { SlotOwnership::default() } else { SlotOwnership::check(deployment, &layout, false)? };
+    let owners = if args.only_node {
+        SlotOwnership::default()
+    } else {
+        SlotOwnership::check(deployment, &layout, false)?
+    };
     let mut nodes =
         in_parallel(&layout.shards, |shard| Node::open(shard, deployment.auth(), &pace, args.access.wait))?;
     if layout.view.is_none() && !args.only_node {

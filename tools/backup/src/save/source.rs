@@ -2,7 +2,7 @@
 
 use super::pause;
 use crate::args::Backup;
-use crate::deployment::{Deployment, Kind, Shard, with_short_timeout, online_replicas};
+use crate::deployment::{Deployment, Kind, Shard, online_replicas, with_short_timeout};
 use crate::timeout::sleep;
 use client::{Address, Auth, Client, Info, MasterLink, RestoreState};
 use common::print_line;

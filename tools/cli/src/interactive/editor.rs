@@ -55,7 +55,7 @@ impl LineEditor {
             line.as_deref().filter(|line| !line.trim().is_empty() && !line.lines().any(is_secret))
         {
             self.editor.add_history_entry(line).map_err(io::Error::other)?;
-            // In a container, the home folder is often missing or read-only.
+            // In a container, the home directory is often missing or read-only.
             let _ = self.file.as_ref().map(|file| file.add(line));
         }
         Ok(line)

@@ -89,8 +89,11 @@ impl Totals {
 
     /// Returns the index of the new type.
     fn add_type(&mut self, name: String, command: Option<&'static str>, unit: &'static str) -> usize {
-        let (command, unit) =
-            if self.measure == SizeMetric::Memory { (Some("MEMORY USAGE"), "bytes") } else { (command, unit) };
+        let (command, unit) = if self.measure == SizeMetric::Memory {
+            (Some("MEMORY USAGE"), "bytes")
+        } else {
+            (command, unit)
+        };
         self.types.push(TypeTotals { name, command, unit, keys: 0, total_size: 0, biggest: None });
         self.types.len() - 1
     }

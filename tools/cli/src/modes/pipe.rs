@@ -8,7 +8,7 @@ use bytes::Buf;
 use client::{ClientError, Connection};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags};
-use protocol::{SkippedReply, ReplySkipper};
+use protocol::{ReplySkipper, SkippedReply};
 use std::io::{self, Write};
 use std::ops::Range;
 use std::os::fd::AsFd;
@@ -124,7 +124,13 @@ struct ReplyCounter {
 impl ReplyCounter {
     fn new(marker: &str) -> ReplyCounter {
         let last_reply = format!("${MARKER_LEN}\r\n{marker}\r\n").into_bytes();
-        ReplyCounter { skipper: ReplySkipper::default(), last_reply, is_complete: false, replies: 0, errors: 0 }
+        ReplyCounter {
+            skipper: ReplySkipper::default(),
+            last_reply,
+            is_complete: false,
+            replies: 0,
+            errors: 0,
+        }
     }
 
     /// Counts the replies that have arrived, and prints the errors. Returns whether anything has arrived.

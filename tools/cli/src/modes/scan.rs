@@ -61,7 +61,14 @@ impl Scan {
         }
         command.extend(["COUNT".into(), options.scan.count.to_string().into()]);
         let stop = StopRequest::install()?;
-        Ok(Scan { command, step: ScanState::Due, stop, pages: 0, interval: options.interval, pages_per_pause })
+        Ok(Scan {
+            command,
+            step: ScanState::Due,
+            stop,
+            pages: 0,
+            interval: options.interval,
+            pages_per_pause,
+        })
     }
 
     pub(crate) fn is_stopped(&self) -> bool {

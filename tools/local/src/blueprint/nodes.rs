@@ -3,7 +3,7 @@
 use super::DeploymentTemplate;
 use crate::conf::{self, MASTER_NAME};
 use crate::dir::{LOG_FILE, NewNode, Role};
-use crate::options::{Topology, StartCommand};
+use crate::options::{StartCommand, Topology};
 use crate::ports::ReservedPorts;
 use crate::process;
 use client::topology::BUS_PORT_OFFSET;

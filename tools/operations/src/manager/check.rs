@@ -1,6 +1,6 @@
 //! `--cluster check` and `info`, and the check with which most other subcommands begin.
 
-use super::console::{DisplayAddress, Console};
+use super::console::{Console, DisplayAddress};
 use super::session::{Failure, Outcome, Session, at, print_member};
 use crate::cluster::{Cluster, Member};
 use crate::keys;

@@ -83,7 +83,11 @@ impl Console {
     pub(super) fn report_error(self, error: &Error) {
         match error {
             Error::Node(NodeError { address, cause: ClientError::Reply(text) }) => {
-                self.error(format_args!("Node {} replied with error:\n{}", DisplayAddress(address), printable(text)));
+                self.error(format_args!(
+                    "Node {} replied with error:\n{}",
+                    DisplayAddress(address),
+                    printable(text)
+                ));
             }
             Error::Node(NodeError { address, cause }) => print_error!("{}", connection_error(address, cause)),
             Error::Conflict { from, to, keys } => {
@@ -117,9 +121,11 @@ impl Console {
                 }
             }
             Event::Replacing => self.warn("*** Replacing target keys..."),
-            Event::Discarded { key, node } => {
-                self.warn(format_args!("*** Dropping the copy of {} on {}", printable(key), DisplayAddress(node)))
-            }
+            Event::Discarded { key, node } => self.warn(format_args!(
+                "*** Dropping the copy of {} on {}",
+                printable(key),
+                DisplayAddress(node)
+            )),
             Event::Recovering(error) => {
                 self.warn(format_args!("\n*** {error}. Waiting for the cluster to recover..."))
             }
@@ -128,7 +134,9 @@ impl Console {
 }
 
 pub(super) fn connection_error(address: &Address, cause: &ClientError) -> String {
-    let ClientError::Unreachable(_) = cause else { return format!("Error: {}: {cause}", DisplayAddress(address)) };
+    let ClientError::Unreachable(_) = cause else {
+        return format!("Error: {}: {cause}", DisplayAddress(address));
+    };
     let text = cause.to_string();
     let reason = text
         .trim_start_matches("cannot connect: ")
@@ -150,7 +158,12 @@ impl Display for DisplayAddress<'_> {
 }
 
 pub(super) fn print_move(slot: u16, source: &Address, target: &Address, keys: u64) {
-    print_line!("Moving slot {slot} from {} to {}: {}", DisplayAddress(source), DisplayAddress(target), ".".repeat(keys as usize));
+    print_line!(
+        "Moving slot {slot} from {} to {}: {}",
+        DisplayAddress(source),
+        DisplayAddress(target),
+        ".".repeat(keys as usize)
+    );
 }
 
 pub(super) fn ranges_text(ranges: &[SlotRange]) -> String {

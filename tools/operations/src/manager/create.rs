@@ -1,7 +1,7 @@
 //! `--cluster create`.
 
 use super::check;
-use super::console::{DisplayAddress, Console, describe};
+use super::console::{Console, DisplayAddress, describe};
 use super::session::{Failure, Outcome, Session, at, parse_address};
 use crate::cluster::{Cluster, Member};
 use crate::creator;

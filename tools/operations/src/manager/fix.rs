@@ -6,7 +6,7 @@ use super::session::{Failure, Outcome, Session, at};
 use crate::cluster::Cluster;
 use crate::event::Event;
 use crate::mover::SlotMover;
-use crate::plan::repair::{SlotHolder, Repair, repair};
+use crate::plan::repair::{Repair, SlotHolder, repair};
 use crate::{losses, repairer, steady};
 use client::topology::SlotRange;
 use common::approval::{AffectedData, Keys, LossPermit, Plan};
@@ -62,7 +62,9 @@ fn require_all_masters(session: &Session, cluster: &mut Cluster, subject: &str) 
 fn carry_out(session: &Session, cluster: &mut Cluster, plan: &Repair, slots: &[u16]) -> Result<usize, Error> {
     let permit = LossPermit {
         advice: "--cluster-fix-with-unreachable-masters gives these keys up",
-        ..LossPermit::to_delete(session.options.fix_with_unreachable_masters.then(|| AffectedData::Keys(Keys::all())))
+        ..LossPermit::to_delete(
+            session.options.fix_with_unreachable_masters.then(|| AffectedData::Keys(Keys::all())),
+        )
     };
     let approval =
         &Plan { losses: losses::of_repair(cluster, slots), ..Plan::default() }.approve_silently(&permit)?;

@@ -18,7 +18,11 @@ pub(super) fn run(session: &Session) -> Outcome {
     })?;
     let from = parse_address(from)
         .ok_or_else(|| Failure::usage("[ERR] Invalid --cluster-from host. Expected host:port."))?;
-    console.step(format_args!("Importing data from {} to cluster {}", DisplayAddress(&from), DisplayAddress(&seed)));
+    console.step(format_args!(
+        "Importing data from {} to cluster {}",
+        DisplayAddress(&from),
+        DisplayAddress(&seed)
+    ));
     let cluster = &mut session.load(&seed)?;
     check::require_no_problems(session, cluster)?;
     let source = &mut connect(session, &from)?;

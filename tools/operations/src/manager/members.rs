@@ -1,6 +1,6 @@
 //! `--cluster add-node` and `del-node`.
 
-use super::console::{DisplayAddress, Console};
+use super::console::{Console, DisplayAddress};
 use super::session::{Failure, Outcome, Session, at};
 use super::{check, create};
 use crate::cluster::{Cluster, Member};
@@ -13,7 +13,11 @@ use survey::{Error, Interrupt};
 pub(super) fn add(session: &Session) -> Outcome {
     let console = session.console;
     let (seed, address) = (session.address(1)?, session.address(0)?);
-    console.step(format_args!("Adding node {} to cluster {}", DisplayAddress(&address), DisplayAddress(&seed)));
+    console.step(format_args!(
+        "Adding node {} to cluster {}",
+        DisplayAddress(&address),
+        DisplayAddress(&seed)
+    ));
     let cluster = &mut session.load(&seed)?;
     check::require_no_problems(session, cluster)?;
     let master = session.options.as_replica.then(|| choose_master(session, cluster)).transpose()?;
@@ -29,7 +33,10 @@ pub(super) fn add(session: &Session) -> Outcome {
     if master.is_none() {
         copy_functions(console, &mut cluster.members[0], &mut member, approval)?;
     }
-    console.step(format_args!("Send CLUSTER MEET to node {} to make it join the cluster.", DisplayAddress(&address)));
+    console.step(format_args!(
+        "Send CLUSTER MEET to node {} to make it join the cluster.",
+        DisplayAddress(&address)
+    ));
     let new = cluster.members.len();
     cluster.members.push(member);
     if let Some(master) = master {

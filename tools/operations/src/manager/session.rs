@@ -1,6 +1,6 @@
 //! What all subcommands need: their arguments, and connections to nodes.
 
-use super::console::{DisplayAddress, Console, describe};
+use super::console::{Console, DisplayAddress, describe};
 use super::options::Options;
 use crate::cluster::{Cluster, Member};
 use crate::membership;
@@ -108,9 +108,10 @@ impl Session {
         for absent in cluster.absent.iter().filter(|absent| !absent.node.is("noaddr")) {
             match &absent.error {
                 Error::Node(_) if !absent.is_loading() => self.console.report_error(&absent.error),
-                _ => self
-                    .console
-                    .error(format_args!("[ERR] Unable to load info for node {}", DisplayAddress(&absent.node.address))),
+                _ => self.console.error(format_args!(
+                    "[ERR] Unable to load info for node {}",
+                    DisplayAddress(&absent.node.address)
+                )),
             }
         }
         for Member { node, .. } in &cluster.members {

@@ -52,7 +52,8 @@ pub(super) fn reshard(session: &Session) -> Outcome {
     if !options.yes && prompt::ask(question).is_none_or(|answer| answer != "yes") {
         return Err(Failure::Printed);
     }
-    let goals: Vec<SlotAssignment> = plan.iter().map(|transfer| SlotAssignment::of(cluster, &members, transfer)).collect();
+    let goals: Vec<SlotAssignment> =
+        plan.iter().map(|transfer| SlotAssignment::of(cluster, &members, transfer)).collect();
     with_mover(session, cluster, print_move, |cluster, mover| {
         // One goal after the other, so that the lines have the order of the plan.
         let reached = goals.chunks(1).try_for_each(|goal| job::reach(cluster, goal, mover));

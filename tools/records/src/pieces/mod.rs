@@ -14,7 +14,7 @@ use keyspace::types::list::{End, ListValue};
 use keyspace::types::number::parse_double;
 use keyspace::types::set::SetValue;
 use keyspace::types::zset::ZSetValue;
-use keyspace::types::{Limits, Timed};
+use keyspace::types::{ExpiringFields, Limits};
 use keyspace::{Object, ValueRef};
 use persistence::rdb::types::hash::FIELD_EXPIRY;
 use persistence::rdb::types::set::MEMBER_EXPIRY;
@@ -251,7 +251,7 @@ impl PieceReader<'_> {
     }
 
     /// Reads a hash or set, each element of which has `N` items in a reply.
-    fn scan<T: Timed, const N: usize>(
+    fn scan<T: ExpiringFields, const N: usize>(
         &mut self,
         commands: &ScanCommands,
         insert: impl Fn(&mut T, &[Value; N], &Limits) -> Result<bool>,
@@ -285,7 +285,7 @@ impl PieceReader<'_> {
         &mut self,
         commands: &ScanCommands,
         names: &[&[u8]],
-        collection: &mut impl Timed,
+        collection: &mut impl ExpiringFields,
     ) -> Result<()> {
         let count = names.len().to_string();
         let times =

@@ -290,7 +290,8 @@ mod tests {
     /// Returns the problems of two masters with these fields, and these errors among 1,000 commands in 2 seconds.
     fn texts(fields: &str, errors: &[(&str, u64)], evictions: u64) -> Vec<String> {
         let errors = errors.iter().map(|(code, count)| (code.to_string(), *count)).collect();
-        let recent = RecentActivity { seconds: 2.0, commands: 1000, errors, evictions, ..RecentActivity::default() };
+        let recent =
+            RecentActivity { seconds: 2.0, commands: 1000, errors, evictions, ..RecentActivity::default() };
         let info = Info::parse(&format!("role:master {fields}").replace(' ', "\n"));
         let (sample, addresses) =
             (Sample { info, recent, ..Sample::default() }, [1, 2].map(|port| Address::new("a", port)));

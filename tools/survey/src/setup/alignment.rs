@@ -25,7 +25,8 @@ pub fn gaps<'a>(node: &'a NodeSetup, models: &Nodes<'a>) -> Vec<MissingSetting<'
             SetupCategory::Directive => own.is_some() && !IMMUTABLE.contains(&name),
             SetupCategory::Library | SetupCategory::Index | SetupCategory::Definition => false,
         };
-        let takes_percentage = topic == SetupCategory::Directive && name == b"maxmemory" && node.tells_unsaved();
+        let takes_percentage =
+            topic == SetupCategory::Directive && name == b"maxmemory" && node.tells_unsaved();
         let percentage = takes_percentage.then(|| percentage_of(models, wanted)).flatten();
         (can_be_set && own != Some(wanted)).then_some(MissingSetting {
             topic,
@@ -40,14 +41,17 @@ pub fn gaps<'a>(node: &'a NodeSetup, models: &Nodes<'a>) -> Vec<MissingSetting<'
 /// Returns the percentage that a reference node's `maxmemory` was configured as. An absolute value may not suit another
 /// machine.
 fn percentage_of<'a>(models: &Nodes<'a>, bytes: &[u8]) -> Option<&'a [u8]> {
-    let (_, model) = models.iter().find(|(_, one)| one.get(SetupCategory::Directive, b"maxmemory") == Some(bytes))?;
+    let (_, model) =
+        models.iter().find(|(_, one)| one.get(SetupCategory::Directive, b"maxmemory") == Some(bytes))?;
     Some(model.report.text("maxmemory_percentage").as_bytes()).filter(|text| !text.is_empty())
 }
 
 /// Returns the users that exist on `node` but on none of the `models`.
 pub fn extra_users<'a>(node: &'a NodeSetup, models: &Nodes<'_>) -> Vec<&'a Vec<u8>> {
     let names = node.topics.get(&SetupCategory::User).into_iter().flat_map(|users| users.keys());
-    names.filter(|name| matches!(differences::variants(models, SetupCategory::User, name)[..], [(None, _)])).collect()
+    names
+        .filter(|name| matches!(differences::variants(models, SetupCategory::User, name)[..], [(None, _)]))
+        .collect()
 }
 
 impl MissingSetting<'_> {

@@ -25,9 +25,9 @@ pub fn items<'a>(nodes: &Nodes<'a>) -> BTreeSet<(SetupCategory, &'a [u8])> {
 pub fn variants<'a>(nodes: &Nodes<'a>, topic: SetupCategory, name: &[u8]) -> Vec<Variant<'a>> {
     let knowing = nodes.iter().filter(|(_, setup)| setup.topics.contains_key(&topic));
     let values = knowing.map(|&(address, setup)| (setup.get(topic, name), address));
-    let mut all = Vec::from_iter(grouped(
-        values.filter(|(value, _)| value.is_some() || !matches!(topic, SetupCategory::Directive | SetupCategory::Definition)),
-    ));
+    let mut all = Vec::from_iter(grouped(values.filter(|(value, _)| {
+        value.is_some() || !matches!(topic, SetupCategory::Directive | SetupCategory::Definition)
+    })));
     all.sort_by_key(|(value, addresses)| (Reverse(addresses.len()), value.is_none()));
     all
 }
@@ -67,12 +67,15 @@ fn describe(topic: SetupCategory, usual: &Variant<'_>, others: &[Variant<'_>]) -
             (_, _, None) => "present only".to_owned(),
             (SetupCategory::Definition, ..) => "a different definition or aliases".to_owned(),
             (SetupCategory::Library, ..) => "different code".to_owned(),
-            (_, Some(a), Some(b)) if rules::permissions(a) == rules::permissions(b) => "different passwords".to_owned(),
+            (_, Some(a), Some(b)) if rules::permissions(a) == rules::permissions(b) => {
+                "different passwords".to_owned()
+            }
             _ => "different rules".to_owned(),
         };
         format!("{what} on {}", listed(addresses))
     };
-    Vec::from_iter(others.iter().chain((topic == SetupCategory::Directive).then_some(usual)).map(part)).join("; ")
+    Vec::from_iter(others.iter().chain((topic == SetupCategory::Directive).then_some(usual)).map(part))
+        .join("; ")
 }
 
 pub fn unsaved(nodes: &Nodes<'_>) -> Vec<Finding> {

@@ -134,7 +134,8 @@ impl NodeSetup {
         self.topics.insert(SetupCategory::Directive, values.collect());
         self.has_acl_file = !bytes_of(&reply, "aclfile").is_empty();
         let link = credentials(&reply, "masteruser", "masterauth");
-        if let (Some(rules), Ok(user)) = (self.get(SetupCategory::User, link.user()), str::from_utf8(link.user()))
+        if let (Some(rules), Ok(user)) =
+            (self.get(SetupCategory::User, link.user()), str::from_utf8(link.user()))
             && !rules.ends_with(b"+@all")
         {
             let verdict = ask(&["ACL", "DRYRUN", user, "PSYNC", "?", "-1"])?;
@@ -167,7 +168,8 @@ impl NodeSetup {
         self.topics.extend(indexes.map(|all| (SetupCategory::Index, all.iter().map(index).collect())));
         let digests = Vec::from_iter(self.report.text("index_digests").split_whitespace().map(Vec::from));
         // FT._LIST leaves out the indexes that the user may not read.
-        if let Some(indexes) = self.topics.get(&SetupCategory::Index).filter(|all| all.len() == digests.len()) {
+        if let Some(indexes) = self.topics.get(&SetupCategory::Index).filter(|all| all.len() == digests.len())
+        {
             self.topics.insert(SetupCategory::Definition, indexes.keys().cloned().zip(digests).collect());
         }
         Ok(())
@@ -179,7 +181,8 @@ impl NodeSetup {
 
     /// Whether the node is known to refuse a login.
     pub fn refuses(&self, login: &Credentials) -> bool {
-        self.topics.contains_key(&SetupCategory::User) && !login.fit(self.get(SetupCategory::User, login.user()))
+        self.topics.contains_key(&SetupCategory::User)
+            && !login.fit(self.get(SetupCategory::User, login.user()))
     }
 
     pub fn tells_unsaved(&self) -> bool {
@@ -190,7 +193,8 @@ impl NodeSetup {
     pub fn unsaved(&self, only: Option<&str>) -> Option<String> {
         // `balas cluster up` opens the HTTP port after each start.
         let is_wanted = |name: &str| only.map_or(name != "http-port", |only| name == only);
-        let lists = [(SetupCategory::User, "unsaved_users"), (SetupCategory::Directive, "unsaved_directives")];
+        let lists =
+            [(SetupCategory::User, "unsaved_users"), (SetupCategory::Directive, "unsaved_directives")];
         let parts = Vec::from_iter(lists.into_iter().filter_map(|(topic, list)| {
             let names = Vec::from_iter(
                 self.report.text(list).split_ascii_whitespace().filter(|name| is_wanted(name)),

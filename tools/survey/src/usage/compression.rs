@@ -12,7 +12,7 @@ const MAX_NAME_BYTES: usize = 1000;
 /// would evict keys for longer replies before it runs the next command of a pipeline.
 const ROUND_BYTES: usize = 16 * 1024;
 
-struct SampledString {
+struct SampledKeyRef {
     name: Vec<u8>,
     database: u64,
     source: String,
@@ -21,7 +21,7 @@ struct SampledString {
 
 /// A sample of the strings of all nodes.
 #[derive(Default)]
-pub(super) struct StringSample(Estimator<SampledString>);
+pub(super) struct StringSample(Estimator<SampledKeyRef>);
 
 impl StringSample {
     pub(super) fn add(&mut self, key: &Key<'_>) {
@@ -32,7 +32,7 @@ impl StringSample {
         let (database, bytes) = (key.database, key.bytes as usize);
         let string =
             SampledString { key_len: key.name.len(), expires: key.has_expiry, bytes, weight: key.weight };
-        let drawn = || SampledString { name: key.name.into(), database, source: key.source.into(), bytes };
+        let drawn = || SampledKeyRef { name: key.name.into(), database, source: key.source.into(), bytes };
         self.0.add((database, key.name), string, drawn);
     }
 
@@ -84,7 +84,7 @@ fn connect(address: &Address, auth: &Auth, info: &Info) -> Result<Client, Client
 /// Passes the number and the string of each key to `take`.
 fn read_in_rounds(
     client: &mut Client,
-    mut keys: &[(usize, &SampledString)],
+    mut keys: &[(usize, &SampledKeyRef)],
     take: &mut dyn FnMut(usize, &[u8]),
 ) -> Result<(), ClientError> {
     let mut database = 0;
@@ -106,7 +106,7 @@ fn read_in_rounds(
 
 fn read(
     client: &mut Client,
-    keys: &[(usize, &SampledString)],
+    keys: &[(usize, &SampledKeyRef)],
     take: &mut dyn FnMut(usize, &[u8]),
 ) -> Result<(), ClientError> {
     // Read one extra byte to detect strings that are too long.

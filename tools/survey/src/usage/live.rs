@@ -1,7 +1,7 @@
 //! Measures one node of each shard, and says how exact the result is.
 
 use super::reader::{Rate, Reader};
-use super::report::{MemoryAccounting, Compression, Report};
+use super::report::{Compression, MemoryAccounting, Report};
 use super::tally::UsageAccumulator;
 use crate::error::Error;
 use crate::table::{bytes, plural};

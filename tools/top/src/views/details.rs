@@ -2,7 +2,7 @@
 
 use crate::format::{bytes, count, micros, percent, seconds};
 use crate::table::{Cell, Column, Row, Table};
-use survey::{Overview, DetailTable};
+use survey::{DetailTable, Overview};
 
 const NODE: Column = Column::text("NODE").cut_to(21);
 

@@ -4,7 +4,7 @@ use super::OutputTarget;
 use crate::format;
 use crate::table::{Cell, Column, Row, Table};
 use ratatui::style::Style;
-use survey::{Metrics, InSyncStatus, Kind, NEARLY_FULL, Node, Overview, Role, Severity, Shard, State};
+use survey::{InSyncStatus, Kind, Metrics, NEARLY_FULL, Node, Overview, Role, Severity, Shard, State};
 
 /// The minimum width for separate inbound and outbound traffic columns.
 const WIDE: usize = 100;

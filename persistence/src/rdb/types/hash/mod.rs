@@ -9,7 +9,7 @@ use super::prelude::*;
 use super::timed::{self, EXPIRY_LIMIT_MS};
 use crate::aof::commands::batches;
 use crate::rdb::encode::put_len;
-use keyspace::types::Timed;
+use keyspace::types::ExpiringFields;
 use keyspace::types::hash::{Field, HashEncoding, HashValue};
 use keyspace::{Keyspace, Type};
 

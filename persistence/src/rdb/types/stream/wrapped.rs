@@ -2,7 +2,7 @@
 //! an older server may read the AOF or replicate from one of this node's replicas, and can use the stream without that
 //! state.
 
-use crate::aof::wrapped::{IDS_MAX, CommandWrapper};
+use crate::aof::wrapped::{CommandWrapper, IDS_MAX};
 use keyspace::types::stream::{IdmpLimits, Message, StreamId, StreamValue};
 
 impl<F: FnMut(&[&[u8]])> CommandWrapper<'_, F> {

@@ -54,7 +54,7 @@ pub(super) fn flushslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let selected = cx.keys.db();
     cx.keys.unlock();
     if let Some(migrations) = &cx.server.migrations {
-    migrations.note_flush(Some(slot));
+        migrations.note_flush(Some(slot));
     }
     for db in cx.server.data.keyspace().dbs().iter().filter(|db| db.key_count(slot) > 0) {
         let keys: Vec<Box<[u8]>> = db.lock(slot).iter().map(|entry| entry.key().into()).collect();

@@ -108,7 +108,8 @@ pub(super) fn failover(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 /// named replica acts on it. It has no effect when replayed from the AOF.
 fn follow_failover(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let named = (args.flag("FORCE") && args.flag("REPLICAID")).then(|| args.next_opt()).flatten();
-    if cx.session.is(SessionFlags::MASTER) && let Ok(cluster) = require_cluster(cx)
+    if cx.session.is(SessionFlags::MASTER)
+        && let Ok(cluster) = require_cluster(cx)
         && named.and_then(NodeId::parse) == Some(cluster.view(|machine| machine.my_id()))
     {
         // An error is harmless: the replication stream is still valid, and a normal failover will follow.

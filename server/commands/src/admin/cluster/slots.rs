@@ -167,8 +167,8 @@ fn wait_for_confirmation(cx: &mut Cx<'_>, replicas: usize, timeout_ms: i64) -> H
 /// nodes.conf is newer than the AOF.
 fn follow_setslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if cx.session.is(SessionFlags::MASTER)
-    && let Ok(cluster) = require_cluster(cx)
-    && let Ok(SetSlot { slot, change, .. }) = SetSlot::parse(args, cx.now_ms)
+        && let Ok(cluster) = require_cluster(cx)
+        && let Ok(SetSlot { slot, change, .. }) = SetSlot::parse(args, cx.now_ms)
     {
         // Leave the decisions to the `cluster` thread, because one of them may close this connection.
         cluster.change_for(cx.session, |machine, bus| machine.follow_slot_change(bus, slot, change));

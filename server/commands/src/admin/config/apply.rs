@@ -3,7 +3,7 @@
 use crate::admin::acl::apply_to_sessions;
 use crate::exec::Cx;
 use cluster::Cluster;
-use config::{Config, ApplyAction, Settings, Values, strerror};
+use config::{ApplyAction, Config, Settings, Values, strerror};
 use disk::Aof;
 use os::{Listeners, identity, limits, log, oom, title};
 use std::collections::BTreeSet;
@@ -96,7 +96,9 @@ fn perform(
         ApplyAction::ReloadTls => server.tls.configure(&new.tls).map_err(|error| {
             failure(error.directive(), "Unable to update TLS configuration. Check server logs.")
         })?,
-        ApplyAction::Listen => server.listeners.get().map_or(Ok(()), |listeners| listen(listeners, old, new))?,
+        ApplyAction::Listen => {
+            server.listeners.get().map_or(Ok(()), |listeners| listen(listeners, old, new))?
+        }
         ApplyAction::ListenHttp => server.http_listeners.listen_to(new).map_err(|_| {
             failure(if new.http_port == old.http_port { "bind" } else { "http-port" }, PORT_IS_TAKEN)
         })?,

@@ -1,6 +1,6 @@
 //! The format of INFO.
 
-use crate::metrics::declare::{Metric, Group, InfoExposure, Value, View};
+use crate::metrics::declare::{Group, InfoExposure, Metric, Value, View};
 use os::one_line;
 use std::borrow::Cow;
 use std::fmt::{Display, Write};

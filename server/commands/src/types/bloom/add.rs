@@ -123,7 +123,7 @@ fn insert(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let mut options = insert_options(args, cx.settings)?;
     if let Some(options) = &mut options {
-    options.growth.is_scaling &= options.growth.expansion > 0;
+        options.growth.is_scaling &= options.growth.expansion > 0;
     }
     add_items(cx, key, args.argv().tail(args.position()), options, ReplyShape::Array)
 }
@@ -208,7 +208,9 @@ fn add_item(filter: &mut BloomValue, item: &[u8], room: MemoryCheck<'_>) -> Resu
             Ok(is_added) => return Ok(is_added),
             Err(FilterFull::NeedsLayer(shape)) => room.check(shape.bytes()).map(|()| filter.grow(shape))?,
             Err(FilterFull::NonScaling) => return Err(NON_SCALING),
-            Err(FilterFull::Exhausted) => return Err(ReplyError::of_state("ERR problem inserting into filter")),
+            Err(FilterFull::Exhausted) => {
+                return Err(ReplyError::of_state("ERR problem inserting into filter"));
+            }
         }
     }
 }

@@ -10,7 +10,7 @@
 //! | a wrong type is reported | before other errors, except by HSETEX | after errors of syntax |
 //! | a time after [`EXPIRY_MAX_MS`] | an error | accepted |
 
-use crate::common::expiry::{ExpiryConditions, Expiry, ExpiryOption, ExpiryUnit};
+use crate::common::expiry::{Expiry, ExpiryConditions, ExpiryOption, ExpiryUnit};
 use crate::common::prelude::*;
 use crate::types::string::options::existence;
 use crate::types::timed::ExpireArgs;

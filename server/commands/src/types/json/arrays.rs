@@ -2,7 +2,7 @@
 
 use super::matches::{Change, reply_length};
 use super::valkey::syntax;
-use super::values::{self, ReplyFormat, NEEDS_RESP3};
+use super::values::{self, NEEDS_RESP3, ReplyFormat};
 use super::{NO_ARRAY, READS_AND_WRITES, ROOT, WRITES, error, integer, rules};
 use crate::common::prelude::*;
 use json::{Array, CopyMode, Format, Path, Value, View};

@@ -1,7 +1,7 @@
 //! JSON.GET and JSON.MGET.
 
 use super::valkey::read;
-use super::values::{self, ReplyFormat, NEEDS_RESP3};
+use super::values::{self, NEEDS_RESP3, ReplyFormat};
 use super::{NO_PATH, READS, ROOT, budget, document, error, parse_path, rules};
 use crate::common::prelude::*;
 use command_table::KeyFlags;

@@ -16,7 +16,10 @@ fn del(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let path = args.next_opt().unwrap_or(ROOT);
     let mut budget = budget::of(cx);
-    let is_in_doubt = matches!(rules::writer(cx, args.argv().name()), JsonWriteOrigin::EarlierRedis | JsonWriteOrigin::Unknown);
+    let is_in_doubt = matches!(
+        rules::writer(cx, args.argv().name()),
+        JsonWriteOrigin::EarlierRedis | JsonWriteOrigin::Unknown
+    );
     let is_from_file = rules::is_from_file(cx);
     let mut removed = 0;
     let mut is_gone = false;

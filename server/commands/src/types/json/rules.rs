@@ -9,17 +9,21 @@
 use super::valkey::{self, Parser, ValkeyBehavior};
 use crate::common::prelude::*;
 use crate::exec::handlers::Handler;
-use json::valkey::{RedisCompatibility, Path};
+use json::valkey::{Path, RedisCompatibility};
 use keyspace::types::json::JsonValue;
 use protocol::Argv;
-use protocol::json_rules::{self, SemanticsMark, JsonSemantics, JsonWriteOrigin};
+use protocol::json_rules::{self, JsonSemantics, JsonWriteOrigin, SemanticsMark};
 
 const NOT_IN_VALKEY: ReplyError =
     ReplyError::fixed("ERR this JSON write is attributed to Valkey, whose module does not support it");
 
 fn of_clients(cx: &Cx<'_>, argv: Argv<'_>) -> JsonSemantics {
     let is_valkey = cx.settings.identity == Identity::Valkey;
-    if is_valkey && !argv.iter().skip(2).any(Path::is_only_in_redis) { JsonSemantics::Valkey } else { JsonSemantics::Redis }
+    if is_valkey && !argv.iter().skip(2).any(Path::is_only_in_redis) {
+        JsonSemantics::Valkey
+    } else {
+        JsonSemantics::Redis
+    }
 }
 
 /// Runs a command that reads.
@@ -29,7 +33,11 @@ pub(super) fn read(
     in_redis: Handler,
     in_valkey: Handler,
 ) -> HandlerResult {
-    if of_clients(cx, args.argv()) == JsonSemantics::Valkey { in_valkey(cx, args) } else { in_redis(cx, args) }
+    if of_clients(cx, args.argv()) == JsonSemantics::Valkey {
+        in_valkey(cx, args)
+    } else {
+        in_redis(cx, args)
+    }
 }
 
 /// Whether the running command is replayed from an AOF.
@@ -39,7 +47,8 @@ pub(super) fn is_from_file(cx: &Cx<'_>) -> bool {
 
 /// Returns a logged command's mark. A command received from a stock server has none, regardless of its letter case.
 fn mark_of(cx: &Cx<'_>, name: &[u8]) -> Option<SemanticsMark> {
-    let counts = is_from_file(cx) || cx.session.must_obey() && cx.session.json_writer() == JsonWriteOrigin::Balas;
+    let counts =
+        is_from_file(cx) || cx.session.must_obey() && cx.session.json_writer() == JsonWriteOrigin::Balas;
     counts.then(|| SemanticsMark::of(name))?
 }
 
@@ -65,17 +74,20 @@ pub(super) fn write(cx: &mut Cx<'_>, args: &mut Args<'_>, in_redis: Handler, par
         cx.session.json_evidence.is_ambiguous |= verdict == ValkeyBehavior::Runs(RedisCompatibility::None);
         cx.session.json_evidence.contradicts_writer |= verdict == ValkeyBehavior::Refuses;
     }
-    let (mark, result) =
-        match (rules == JsonSemantics::Valkey).then(|| parse(&mut Args::new(argv, 1)).transpose()).flatten() {
-            Some(request) => {
-                let must_compare = cx.keys.is_logged() || is_stream && given.is_none();
-                let result = request.and_then(|request| valkey::write(cx, argv, &request, must_compare));
-                let is_portable = matches!(result, Ok(RedisCompatibility::ExceptOrder | RedisCompatibility::Full));
-                (Some(SemanticsMark { rules, is_portable }), result.map(drop))
-            }
-            None if rules == JsonSemantics::Valkey && is_logged_write => return Err(NOT_IN_VALKEY),
-            None => write_as_redis(cx, args, in_redis, parse),
-        };
+    let (mark, result) = match (rules == JsonSemantics::Valkey)
+        .then(|| parse(&mut Args::new(argv, 1)).transpose())
+        .flatten()
+    {
+        Some(request) => {
+            let must_compare = cx.keys.is_logged() || is_stream && given.is_none();
+            let result = request.and_then(|request| valkey::write(cx, argv, &request, must_compare));
+            let is_portable =
+                matches!(result, Ok(RedisCompatibility::ExceptOrder | RedisCompatibility::Full));
+            (Some(SemanticsMark { rules, is_portable }), result.map(drop))
+        }
+        None if rules == JsonSemantics::Valkey && is_logged_write => return Err(NOT_IN_VALKEY),
+        None => write_as_redis(cx, args, in_redis, parse),
+    };
     if is_stream && !cx.in_script && json_rules::is_write(argv.name()) {
         cx.session.note_json_mark(given.filter(|given| given.is_portable).or(mark));
     }
@@ -95,7 +107,10 @@ fn write_as_redis(
     let is_for_valkey = is_passed_on && cx.server.replication.has_valkey_reader();
     let is_unknown = writer(cx, argv.name()) == JsonWriteOrigin::Unknown;
     let verdict = (is_for_valkey || is_unknown).then(|| valkey::compare(cx, argv, parse));
-    let is_portable = matches!(verdict, Some(ValkeyBehavior::Runs(RedisCompatibility::ExceptOrder | RedisCompatibility::Full)));
+    let is_portable = matches!(
+        verdict,
+        Some(ValkeyBehavior::Runs(RedisCompatibility::ExceptOrder | RedisCompatibility::Full))
+    );
     let needs_mark = is_for_valkey
         || SemanticsMark::of(argv.name()).is_some()
         || cx.settings.json_log_rules.is_some()

@@ -18,7 +18,11 @@ pub(super) enum ReplyFormat {
 impl ReplyFormat {
     /// Parses a FORMAT argument. `text` is the command's keyword for [`ReplyFormat::Text`].
     pub(super) fn named(word: &[u8], text: &str) -> Result<ReplyFormat, ReplyError> {
-        let forms = [(text, ReplyFormat::Text), ("EXPAND1", ReplyFormat::NativeScalars), ("EXPAND", ReplyFormat::Native)];
+        let forms = [
+            (text, ReplyFormat::Text),
+            ("EXPAND1", ReplyFormat::NativeScalars),
+            ("EXPAND", ReplyFormat::Native),
+        ];
         let found = forms.into_iter().find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes()));
         found.map(|(_, form)| form).ok_or(ReplyError::fixed("ERR wrong reply format"))
     }
@@ -47,7 +51,8 @@ pub(super) fn text(reply: &mut Reply<'_>, selection: &Selection<'_>, format: &Fo
 pub(super) fn in_form(reply: &mut Reply<'_>, value: View<'_>, form: ReplyFormat, format: &Format<'_>) {
     match (value, form) {
         _ if reply.overflow.is_some() => {}
-        (_, ReplyFormat::Text) | (View::String(_) | View::Array(_) | View::Object(_), ReplyFormat::NativeScalars) => {
+        (_, ReplyFormat::Text)
+        | (View::String(_) | View::Array(_) | View::Object(_), ReplyFormat::NativeScalars) => {
             text(reply, &Selection::One(value), format);
         }
         (View::Null, _) => reply.null(),

@@ -6,7 +6,7 @@ mod type_commands;
 
 use crate::common::prelude::*;
 use crate::common::{bounded, count_to_pop, element, keys_to_pop, positive};
-use keyspace::types::list::{End, ListValue, InsertSide, index_range};
+use keyspace::types::list::{End, InsertSide, ListValue, index_range};
 use std::ops::{ControlFlow, Range};
 
 fn push(cx: &mut Cx<'_>, args: &mut Args<'_>, end: End, creates: bool) -> HandlerResult {

@@ -7,7 +7,7 @@ use crate::types::timed::log_all_times;
 use keyspace::Ref;
 use keyspace::listpack::Element;
 use keyspace::types::set::{LiveMembers, SetBuilder, SetValue};
-use keyspace::types::{Limits, ExpiringFields};
+use keyspace::types::{ExpiringFields, Limits};
 use std::ops::ControlFlow;
 use store::Keys;
 

@@ -2,7 +2,7 @@
 
 use crate::common::counted_members;
 use crate::common::expiry::ExpiryUnit::{self, Ex, ExAt, Px, PxAt};
-use crate::common::expiry::{ExpiryConditions, Expiry};
+use crate::common::expiry::{Expiry, ExpiryConditions};
 use crate::common::prelude::*;
 use crate::types::hash::syntax::{at_ms, only_one_of};
 use crate::types::timed::{self, Action, ExpireArgs, FieldExpiryCommands};

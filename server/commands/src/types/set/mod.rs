@@ -6,8 +6,8 @@ mod type_commands;
 
 use crate::common::prelude::*;
 use crate::common::{
-    ScanOptions, ScanTarget, delete, random_count, element, positive, random_rounds, reply_empty_scan, reply_scan,
-    scan_cursor,
+    ScanOptions, ScanTarget, delete, element, positive, random_count, random_rounds, reply_empty_scan,
+    reply_scan, scan_cursor,
 };
 use keyspace::types::ExpiringFields;
 use keyspace::types::set::SetValue;

@@ -4,7 +4,7 @@ use super::idempotency::{IdmpOption, report_change, take_idmp_option};
 use super::log;
 use super::*;
 use keyspace::types::Limits;
-use keyspace::types::stream::{AppendError, Message, NewId, Trim, TrimTo, TrimResult, content_id};
+use keyspace::types::stream::{AppendError, Message, NewId, Trim, TrimResult, TrimTo, content_id};
 
 /// The options of XADD and XTRIM.
 #[derive(Default)]
@@ -218,9 +218,9 @@ fn add_with_options(
     if cx.keys.is_logged() {
         entry.log(cx, added);
         log::wrapped(cx, key, |log| {
-        if let Some(message) = message {
-        log.record(message, added);
-        }
+            if let Some(message) = message {
+                log.record(message, added);
+            }
         });
         log::trim(cx, key, &trimmed, len);
     }

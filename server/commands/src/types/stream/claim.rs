@@ -31,9 +31,11 @@ impl<'a> Target<'a> {
             ClaimOutcome::Taken { delivery_time_ms, delivery_count } => {
                 (self.consumer, *delivery_time_ms, *delivery_count)
             }
-            ClaimOutcome::DeletedEntry(DeletedEntry { owner: Some(owner), delivery_time_ms, delivery_count }) => {
-                (&owner[..], *delivery_time_ms, *delivery_count)
-            }
+            ClaimOutcome::DeletedEntry(DeletedEntry {
+                owner: Some(owner),
+                delivery_time_ms,
+                delivery_count,
+            }) => (&owner[..], *delivery_time_ms, *delivery_count),
             ClaimOutcome::DeletedEntry(DeletedEntry { owner: None, .. }) => {
                 cx.keys.changed_quietly(1);
                 return log::with_ids(cx, &[b"XACK", self.key, self.group], &[id]);

@@ -160,7 +160,7 @@ fn full_pending(reply: &mut Reply<'_>, id: StreamId, owner: Option<&[u8]>, pendi
     reply.array(3 + usize::from(owner.is_some()));
     reply_id(reply, id);
     if let Some(owner) = owner {
-    reply.bulk(owner);
+        reply.bulk(owner);
     }
     reply.integer(pending.delivery_time_ms);
     reply.integer(pending.delivery_count as i64);

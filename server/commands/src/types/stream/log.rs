@@ -76,7 +76,8 @@ pub(super) fn delivery(
     let db = cx.keys.db();
     cx.keys.effects().withdraw_follow_up(db, &[b"XGROUP", b"SETID", key, group]);
     for &id in ids {
-        let owned = PendingEntryState { consumer, id, delivery_time_ms: cx.now_ms, delivery_count: 1, last_id: id };
+        let owned =
+            PendingEntryState { consumer, id, delivery_time_ms: cx.now_ms, delivery_count: 1, last_id: id };
         claim(cx, key, group, &owned);
     }
     progress.with_command(key, group, |command| cx.keys.effects().follow_up(db, command));

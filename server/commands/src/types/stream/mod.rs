@@ -74,8 +74,11 @@ fn take_references(args: &mut Args<'_>, references: &mut Option<ReferencePolicy>
     if references.is_some() {
         return false;
     }
-    let words =
-        [("KEEPREF", ReferencePolicy::Keep), ("DELREF", ReferencePolicy::Delete), ("ACKED", ReferencePolicy::Respect)];
+    let words = [
+        ("KEEPREF", ReferencePolicy::Keep),
+        ("DELREF", ReferencePolicy::Delete),
+        ("ACKED", ReferencePolicy::Respect),
+    ];
     *references = words.into_iter().find(|(word, _)| args.flag(word)).map(|(_, meaning)| meaning);
     references.is_some()
 }

@@ -68,7 +68,10 @@ impl<'a> Comparison<'a> {
             _ if self.operand.len() != DIGEST_LEN => {
                 Err(ReplyError::fixed("ERR must be exactly 16 hexadecimal characters"))
             }
-            kind => Ok(digest_of(value).eq_ignore_ascii_case(self.operand) == (kind == ComparisonKind::DigestEqual)),
+            kind => {
+                Ok(digest_of(value).eq_ignore_ascii_case(self.operand)
+                    == (kind == ComparisonKind::DigestEqual))
+            }
         }
     }
 }

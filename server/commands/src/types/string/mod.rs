@@ -116,7 +116,7 @@ pub(super) fn send_directly(reply: &mut Reply<'_>, session: &mut Session, string
 fn reply_copy(reply: &mut Reply<'_>, string: StringRef<'_>) {
     reply.bulk_head(string.len());
     if let Some(out) = reply.room_for(string.len()) {
-    string.write_to(out);
+        string.write_to(out);
     }
     reply.raw(b"\r\n");
 }
@@ -137,9 +137,9 @@ fn reply_in_pieces(
         match base.and_then(|base| large_part_of(base, session, |_| at..at + piece.len())) {
             Some(part) => session.send_string(reply.out.len(), part),
             None => {
-            if let Some(out) = reply.room_for(piece.len()) {
-            out.extend_from_slice(piece);
-            }
+                if let Some(out) = reply.room_for(piece.len()) {
+                    out.extend_from_slice(piece);
+                }
             }
         }
         at += piece.len();

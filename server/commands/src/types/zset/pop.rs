@@ -3,8 +3,8 @@
 
 use crate::common::prelude::*;
 use crate::common::{
-    RandomOptions, ScanOptions, ScanTarget, count_to_pop, deadline_ms, element, keys_to_pop, positive, random_rounds,
-    reply_empty_scan, reply_scan, scan_cursor, score,
+    RandomOptions, ScanOptions, ScanTarget, count_to_pop, deadline_ms, element, keys_to_pop, positive,
+    random_rounds, reply_empty_scan, reply_scan, scan_cursor, score,
 };
 use keyspace::listpack::Element;
 use keyspace::types::number::general_text;

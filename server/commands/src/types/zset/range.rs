@@ -159,7 +159,12 @@ impl<'a> Query<'a> {
     }
 }
 
-fn reply_range(cx: &mut Cx<'_>, args: &mut Args<'_>, by: Option<RangeKind>, reverse: Option<bool>) -> HandlerResult {
+fn reply_range(
+    cx: &mut Cx<'_>,
+    args: &mut Args<'_>,
+    by: Option<RangeKind>,
+    reverse: Option<bool>,
+) -> HandlerResult {
     let key = args.key()?;
     let query = Query::parse(args, by, reverse, false)?;
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
@@ -256,7 +261,12 @@ fn zremrangebyrank(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn zremrangebyscore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    with_decimal_numbers(cx, args.argv(), |at| at >= 2, |cx| remove(cx, args, RangeKind::Score, "zremrangebyscore"))
+    with_decimal_numbers(
+        cx,
+        args.argv(),
+        |at| at >= 2,
+        |cx| remove(cx, args, RangeKind::Score, "zremrangebyscore"),
+    )
 }
 
 fn zremrangebylex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {

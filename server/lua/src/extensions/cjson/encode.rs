@@ -57,7 +57,9 @@ impl Encoder<'_> {
     fn array_len(&mut self, table: Table) -> Result<usize> {
         // lua-cjson stores the highest key in an `int`, which becomes negative on overflow.
         let fits = |keys: &IntegerKeys| keys.max <= f64::from(i32::MAX);
-        let Some(IntegerKeys { max, count }) = IntegerKeys::of(self.lua, table)?.filter(fits) else { return Ok(0) };
+        let Some(IntegerKeys { max, count }) = IntegerKeys::of(self.lua, table)?.filter(fits) else {
+            return Ok(0);
+        };
         let ratio = self.settings.sparse_ratio.get();
         let safe = self.settings.sparse_safe.get();
         if ratio == 0 || max <= count as f64 * f64::from(ratio) || max <= f64::from(safe) {

@@ -1,6 +1,6 @@
 //! `balas check-aof` and `redis-check-aof`.
 
-use super::headroom::Room;
+use super::headroom::Headroom;
 use super::{EXIT_FAILURE, EXIT_OK, Failure, load_data, prepare, view_of_aof};
 use crate::process::cli::{self, CliAction};
 use crate::process::config_file::ConfigPurpose;
@@ -8,7 +8,7 @@ use command_table::Mode;
 use config::text_of;
 use os::{clock, say};
 use persistence::check::{check_aof_command, is_manifest_file};
-use persistence::storage::{Disk, Storage, OverlayStorage};
+use persistence::storage::{Disk, OverlayStorage, Storage};
 use std::io;
 use std::path::Path;
 
@@ -25,7 +25,7 @@ pub fn check_aof(args: &[String], is_balas: bool) -> io::Result<i32> {
         check_aof_command("redis-check-aof", args, now_ms, &mut io::stdin().lock(), &mut io::stdout())?;
     let [path] = args else { return Ok(code) };
     if code != EXIT_OK || !is_balas {
-    return Ok(code);
+        return Ok(code);
     }
     let Err(failure) = load(Path::new(path)) else {
         say!("[move] Balas: yes");
@@ -48,7 +48,7 @@ fn fails_everywhere(failure: &Failure) -> bool {
     }
 }
 
-fn give_up(shortage: Room) -> ! {
+fn give_up(shortage: Headroom) -> ! {
     say!("[move] Balas: unknown: the load was stopped because {shortage}.");
     std::process::exit(EXIT_OK)
 }

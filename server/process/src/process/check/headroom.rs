@@ -85,7 +85,10 @@ pub(super) struct MemoryWatchdog {
 impl MemoryWatchdog {
     /// Calls `economize` while memory is scarce. Calls `give_up` if free memory falls below the reserve and the check
     /// has allocated a significant amount. Also makes this process the OOM killer's first choice.
-    pub(super) fn start(economize: impl Fn() + Send + 'static, give_up: fn(Headroom) -> !) -> io::Result<MemoryWatchdog> {
+    pub(super) fn start(
+        economize: impl Fn() + Send + 'static,
+        give_up: fn(Headroom) -> !,
+    ) -> io::Result<MemoryWatchdog> {
         /// The check may always allocate this much, so that small datasets can be checked on a full machine.
         const NOTICEABLE_BYTES: u64 = 16 << 20;
         // Without `/proc`, the check runs unprotected.

@@ -8,7 +8,7 @@ use keyspace::hash::hash;
 use os::memory;
 use persistence::aof::{AofNames, AofReader, Record, plan};
 use persistence::rdb::{Event, LoadedEntry, ReadOptions, Reader, has_magic};
-use persistence::storage::{Storage, OverlayStorage};
+use persistence::storage::{OverlayStorage, Storage};
 use protocol::ArgVec;
 use std::collections::HashSet;
 use std::io::{self, Read};

@@ -28,8 +28,7 @@ fn check_data_files(settings: &Settings) -> io::Result<()> {
     // Files are replaced by temporary ones in the same directory.
     let replaceable = |path: &Path| {
         let dir = parent_dir(path);
-        check_writable(&dir.join("temp"))
-            .map_err(failed(&format!("Can't create files in {}", dir.display())))
+        check_writable(&dir.join("temp")).map_err(failed(&format!("Can't create files in {}", dir.display())))
     };
     if settings.cluster_enabled {
         let conf = settings.dir.join(&settings.cluster_config_file);

@@ -137,9 +137,7 @@ fn any_accepted_values_are_the_same_after_a_rewrite() {
         for _ in 0..3 {
             write("redis.conf", &text);
             let mut loaded = ParsedConfig::default();
-            loaded
-                .read_file(&dir.join("redis.conf"))
-                .unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+            loaded.read_file(&dir.join("redis.conf")).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
             for (row, param) in PARAMS.iter().enumerate() {
                 let read = loaded.values.get(row);
                 assert_eq!(

@@ -1,4 +1,4 @@
-//! Tests of the early failover, and of the choice of a replica.
+//! Tests of the fast failover, and of the choice of a replica.
 
 use super::*;
 
@@ -210,7 +210,11 @@ fn a_sentinel_that_has_voted_does_not_confirm_the_master() {
     bench.call(|machine, cx| machine.is_master_down_by_addr(cx, &address(MASTER), 1, Some("aaaa")));
     bench.verdicts.clear();
     bench.pass(super::super::early::VOTE_BINDS_MS - 100);
-    assert!(!bench.verdicts.is_empty() && !bench.verdicts.contains(&RoleVerdict::Master), "{:?}", bench.verdicts);
+    assert!(
+        !bench.verdicts.is_empty() && !bench.verdicts.contains(&RoleVerdict::Master),
+        "{:?}",
+        bench.verdicts
+    );
     bench.pass(200);
     assert_eq!(bench.verdicts.last(), Some(&RoleVerdict::Master));
 }

@@ -176,7 +176,8 @@ impl<'a> Session<'a> {
     /// Describes the deployment's fixed properties, such as its addresses.
     fn description(&self) -> Value {
         let dir = &self.deployment.local.dir;
-        let describe = |node: &NodeDir| json!({ "host": node.address().host, "port": node.port, "url": dir.url(node) });
+        let describe =
+            |node: &NodeDir| json!({ "host": node.address().host, "port": node.port, "url": dir.url(node) });
         let servers = dir.nodes.iter().filter(|node| node.role != Role::Sentinel);
         let sentinels: Vec<Value> = dir.with_role(Role::Sentinel).map(describe).collect();
         let ca_file = dir.nodes[0].files_for_clients().into_iter().find(|(option, _)| *option == "cacert");

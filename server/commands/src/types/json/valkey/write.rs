@@ -7,11 +7,13 @@ use super::{NO_KEY, SYNTAX, WRONG_TYPE, error};
 use crate::common::prelude::*;
 use crate::common::room::MemoryCheck;
 use foldhash::HashMap;
-use json::valkey::{RedisCompatibility, Edits, ReplicatedCommand, Error, Limits, Operation, Path, WritePlan, Write};
+use json::valkey::{
+    Edits, Error, Limits, Operation, Path, RedisCompatibility, ReplicatedCommand, Write, WritePlan,
+};
 use json::{Budget, Format, MAX_DEPTH, Selection, SetMode, Value, View};
 use keyspace::types::json::JsonValue;
 use keyspace::types::number::general_text;
-use protocol::json_rules::{SemanticsMark, JsonSemantics};
+use protocol::json_rules::{JsonSemantics, SemanticsMark};
 use protocol::{Argv, Reply};
 use store::lazyfree;
 
@@ -148,7 +150,9 @@ pub(crate) fn compare(cx: &mut Cx<'_>, argv: Argv<'_>, parse: Parser) -> ValkeyB
     match plan_all(cx, &request, &mut budget::MultiKeyBudget::new(cx)) {
         Ok(changes) if matches!(changes[..], [Change::Nothing]) => ValkeyBehavior::Refuses,
         Ok(changes) => ValkeyBehavior::Runs(agreement(cx, &request, &changes)),
-        Err(Failure::WritePlan(Error::TooComplex(_) | Error::Undefined)) => ValkeyBehavior::Runs(RedisCompatibility::None),
+        Err(Failure::WritePlan(Error::TooComplex(_) | Error::Undefined)) => {
+            ValkeyBehavior::Runs(RedisCompatibility::None)
+        }
         Err(_) => ValkeyBehavior::Refuses,
     }
 }
@@ -197,7 +201,9 @@ impl AppliedWrite {
     }
 
     fn log(&self, cx: &mut Cx<'_>, key: &[u8]) {
-        let AppliedWrite::Effects(effects) = self else { return rules::log_document(cx, JsonSemantics::Valkey, key) };
+        let AppliedWrite::Effects(effects) = self else {
+            return rules::log_document(cx, JsonSemantics::Valkey, key);
+        };
         for ReplicatedCommand { name, arguments } in effects {
             let name = PORTABLE.on(name.as_bytes());
             cx.keys.rewrite(&Vec::from_iter(
@@ -216,7 +222,9 @@ fn apply(
     let (added_bytes, freed_bytes) = edits.further_bytes(root);
     let copies = budget::pay_for_copies(budget, room, added_bytes, freed_bytes)?;
     if logs_effects {
-        return Ok(edits.apply_for_effects(root, copies).map_or(AppliedWrite::Document, AppliedWrite::Effects));
+        return Ok(edits
+            .apply_for_effects(root, copies)
+            .map_or(AppliedWrite::Document, AppliedWrite::Effects));
     }
     edits.apply(root, copies);
     Ok(AppliedWrite::Document)
@@ -261,7 +269,7 @@ fn write_one(
         }
         Change::Delete => {
             if let Some(entry) = cx.keys.remove(key) {
-            lazyfree::drop_entry(entry);
+                lazyfree::drop_entry(entry);
             }
             cx.reply.integer(1);
             Some(AppliedWrite::Document)
@@ -313,7 +321,13 @@ fn write_several(
     for ((key, write), change) in writes.iter().zip(changes) {
         let position = *positions.entry(key).or_insert_with(|| {
             let root = cx.keys.held_typed::<JsonValue>(key).map(|old| old.root().clone()).unwrap_or_default();
-            drafts.push(Draft { key, root, is_replaced: false, writes: 0, done: AppliedWrite::Effects(Vec::new()) });
+            drafts.push(Draft {
+                key,
+                root,
+                is_replaced: false,
+                writes: 0,
+                done: AppliedWrite::Effects(Vec::new()),
+            });
             drafts.len() - 1
         });
         let draft = &mut drafts[position];

@@ -125,7 +125,12 @@ impl Query {
         Ok(())
     }
 
-    fn parse_option(&mut self, args: &mut Args<'_>, form: CommandSyntax, context: Context<'_>) -> HandlerResult {
+    fn parse_option(
+        &mut self,
+        args: &mut Args<'_>,
+        form: CommandSyntax,
+        context: Context<'_>,
+    ) -> HandlerResult {
         let may_store = matches!(form, CommandSyntax::Radius { read_only: false, .. });
         // An option without all its arguments is a syntax error.
         let left = args.left();
@@ -318,7 +323,8 @@ fn search(cx: &mut Cx<'_>, args: &mut Args<'_>, form: CommandSyntax) -> HandlerR
         let score = if query.store_dist { one.distance } else { one.score };
         result.insert(one.member.text(&mut itoa::Buffer::new()), score, limits);
     }
-    let event = if matches!(form, CommandSyntax::Search { .. }) { "geosearchstore" } else { "georadiusstore" };
+    let event =
+        if matches!(form, CommandSyntax::Search { .. }) { "geosearchstore" } else { "georadiusstore" };
     store_result(cx, target, result, event);
     if query.is_polygon() || args.argv().tail(2).iter().any(is_unusual_number) {
         log_contents(cx, target);
