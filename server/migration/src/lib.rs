@@ -185,12 +185,12 @@ impl Migrations {
         let job = Job::new(name, Operation::Import, slots, (source, self.own_id()));
         job.set_state(State::WaitingForAck);
         // End the job that requested these slots, if there is one.
-        if let Some(at) 
+        if let Some(at) =
             jobs.iter().position(|other| other.name == name && other.status().state == State::Connecting)
+            && let Some(request) = jobs.remove(at)
         {
-            if let Some(request) = jobs.remove(at) {
-                request.hand_over_to(&job);
-            }
+            request.hand_over_to(&job);
+        }
         self.start(&mut jobs, job, move |task| task.import(socket, applier));
     }
 
