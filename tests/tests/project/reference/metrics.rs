@@ -34,13 +34,13 @@ struct Scope {
     is_outside_info: bool,
 }
 
-fn collect(fields: &[Metric], mut scope: Scope, metrics: &mut Vec<PageEntry>) {
-    for field in fields {
-        let is_outside_info = scope.is_outside_info || field.role.info == InfoExposure::Absent;
-        if let InfoExposure::Line { prefix } = field.role.info {
-            scope.line = Some(if prefix.is_empty() { field.name } else { prefix });
+fn collect(definitions: &[Metric], mut scope: Scope, metrics: &mut Vec<PageEntry>) {
+    for definition in definitions {
+        let is_outside_info = scope.is_outside_info || definition.role.info == InfoExposure::Absent;
+        if let InfoExposure::Line { prefix } = definition.role.info {
+            scope.line = Some(if prefix.is_empty() { definition.name } else { prefix });
         }
-        match field.role.prometheus {
+        match definition.role.prometheus {
             PrometheusExposure::Label(label) => scope.labels.push(label),
             PrometheusExposure::Metric { name, kind, .. }
                 if metrics.iter().all(|known| known.name != name) =>
@@ -48,18 +48,22 @@ fn collect(fields: &[Metric], mut scope: Scope, metrics: &mut Vec<PageEntry>) {
                 let mut labels = scope.labels.clone();
                 labels.extend((kind == MetricKind::Histogram).then_some("le"));
                 labels.extend((kind == MetricKind::Summary).then_some("quantile"));
-                let field = if let InfoExposure::Named(field) = field.role.info { field } else { field.name };
+                let field = if let InfoExposure::Named(field) = definition.role.info {
+                    field
+                } else {
+                    definition.name
+                };
                 let field = (!is_outside_info).then_some(field);
                 metrics.push(PageEntry {
                     name,
                     kind,
-                    help: field.help.trim(),
+                    help: definition.help.trim(),
                     labels,
                     field,
                     line: scope.line,
                 });
             }
-            _ => collect(field.members, Scope { is_outside_info, ..scope.clone() }, metrics),
+            _ => collect(definition.members, Scope { is_outside_info, ..scope.clone() }, metrics),
         }
     }
 }
