@@ -115,6 +115,22 @@ fn a_string_stays_plain_between_frequent_edits() {
 }
 
 #[test]
+fn edited_strings_stay_plain_in_part_of_the_free_memory() {
+    let server = Server::start(Kind::Balas, &CACHE);
+    let (mut client, keys) = (server.client(), Vec::from_iter((0..100).map(key)));
+    keys.iter().for_each(|key| _ = client.call(&["SETBIT", key, "480000", "1"]));
+    client.ok(&["MULTI"]);
+    for key in &keys {
+        client.call(&["SETBIT", key, "1", "1"]);
+        client.call(&["MEMORY", "USAGE", key]);
+    }
+    let plain = client.call(&["EXEC"]).items().iter().filter(|reply| reply.as_i64() > Some(60_000)).count();
+    // A sixteenth of `maxmemory` holds 10 of them.
+    assert!((20..60).contains(&plain), "{plain} strings are plain");
+    wait_for(&server, "compression_strings", "100");
+}
+
+#[test]
 fn a_write_at_the_limit_waits_for_compression_and_fails_only_if_that_frees_too_little() {
     let server = Server::start(Kind::Balas, &[]);
     let mut client = server.client();

@@ -13,9 +13,16 @@ use parking_lot::Mutex;
 use std::collections::VecDeque;
 
 const PLAIN_MS: i64 = 1000;
-/// The budget is this fraction of the memory limit, up to [`MAX_BUDGET_BYTES`].
-const BUDGET_DIVISOR: u64 = 16;
-const MAX_BUDGET_BYTES: u64 = 64 << 20;
+/// On a full node, the budget is this fraction of the memory limit, up to [`MAX_OVERSHOOT_BYTES`].
+const OVERSHOOT_DIVISOR: u64 = 16;
+const MAX_OVERSHOOT_BYTES: u64 = 64 << 20;
+/// Free memory raises the budget up to this size. The `compression` thread must be able to catch up before writes need that memory.
+const MAX_BUDGET_BYTES: u64 = 256 << 20;
+
+fn budget_bytes(limit_bytes: u64, used_bytes: u64) -> u64 {
+    let overshoot_bytes = MAX_OVERSHOOT_BYTES.min(limit_bytes / OVERSHOOT_DIVISOR);
+    (limit_bytes.saturating_sub(used_bytes) / 2).clamp(overshoot_bytes, MAX_BUDGET_BYTES)
+}
 
 #[derive(Default)]
 pub(super) struct EditedStrings(Mutex<Queue>);
@@ -89,7 +96,7 @@ impl Dataset {
         let plain_bytes = entry.unshared_bytes();
         let charge =
             QUEUED.charge(plain_bytes.saturating_sub(compressed_bytes) + size_of::<Edited>() + key.len());
-        let budget_bytes = MAX_BUDGET_BYTES.min(self.smallest_limit_bytes() / BUDGET_DIVISOR);
+        let budget_bytes = budget_bytes(self.smallest_limit_bytes(), os::memory::used_bytes());
         self.compression.edits.push(Edited { db, key: key.into(), due_ms, charge }, budget_bytes)
     }
 
