@@ -72,6 +72,7 @@ fn a_daemon_keeps_its_configuration_and_its_name() {
             ("redis-server", "<(cat conf)"),
             ("redis-server", "conf && rm conf"),
             ("redis-server", "- < conf"),
+            ("redis-server", "conf --logfile /dev/stdout 2>&1 | timeout 60 cat"),
             ("redis-server", "--include <(cat conf)"),
             ("redis-sentinel", "conf && rm conf"),
         ] {

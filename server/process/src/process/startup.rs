@@ -79,6 +79,10 @@ fn open_log(settings: &Settings, is_sentinel: bool) -> io::Result<()> {
         log::open_syslog(&settings.syslog_ident, &settings.syslog_facility);
     }
     log::configure(settings);
+    open_log_file(settings)
+}
+
+fn open_log_file(settings: &Settings) -> io::Result<()> {
     log::open(Path::new(&settings.logfile)).map_err(failed("Can't open the log file"))
 }
 
@@ -102,6 +106,8 @@ fn become_service(settings: &Settings) -> io::Result<()> {
     let is_supervised = supervised::detect(&settings.supervised) != supervised::ServiceManager::None;
     if settings.daemonize && !is_supervised {
         daemon::detach().map_err(failed("Can't daemonize"))?;
+        // With `logfile /dev/stdout`, the old descriptor would keep the caller's pipe open.
+        open_log_file(settings)?;
     }
     crash::report_panics(settings.use_exit_on_panic);
     if settings.disable_thp {
