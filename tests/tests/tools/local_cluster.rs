@@ -155,6 +155,9 @@ fn status_and_check_support_a_standalone_server() {
     assert_output(run("down"), 0, "Stopped");
     assert_output(run("status"), 1, "cluster up --dir");
     assert_output(run("up --dir balas-cluster --detach"), 0, "A server is ready");
+    let mut temporary = balas(&server.0, &["cluster", "run", "--standalone", "--"]);
+    temporary.arg(Kind::Balas.program()).args(["cluster", "status", "--json"]);
+    assert_output(text(temporary.output().unwrap()), 0, r#""keys":0"#);
 }
 
 #[test]

@@ -8,6 +8,7 @@ use clap::Command;
 use common::connection::address_or_uri;
 use common::print_error;
 use local::dir::{DeploymentDir, Role};
+use local::options::Topology;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -68,7 +69,7 @@ fn local_target(
     }
     if is_cli(command)
         && !line.has_address
-        && let Some(dir) = locate::cluster_of_run()
+        && let Some(dir) = locate::deployment_of_run(Topology::Cluster)
     {
         return Ok((Some(dir), vec!["-c".into()]));
     }

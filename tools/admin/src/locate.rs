@@ -17,6 +17,7 @@ use client::{Address, Auth, ConnectionSettings};
 use common::connection::{environment_has_address, member_address};
 use common::print_error;
 use local::dir::{Deployment, DeploymentDir, NodeDir, Role};
+use local::options::Topology;
 use local::process;
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpStream};
@@ -102,6 +103,9 @@ fn of_cluster_command(command: &mut ClusterCommand) -> Result<(), Error> {
     let seed = match command {
         Check(args) | Status(args) => {
             args.dir = cluster_node(&mut args.seed, CommandEffect::Reads)?;
+            if args.dir.is_none() && !args.seed.place.is_given() {
+                args.dir = deployment_of_run(Topology::Server);
+            }
             return Ok(());
         }
         Resize(ResizeCommand::RemoveNode(args)) => return cluster_of(&args.node, &mut args.change.seed),
@@ -188,12 +192,13 @@ fn sentinel(seed: &mut SentinelSeed, effect: CommandEffect) -> Result<(), Error>
     Ok(())
 }
 
-/// Returns the cluster of the enclosing `cluster run`, unless its command has chosen another default port.
-pub(crate) fn cluster_of_run() -> Option<DeploymentDir> {
+/// Returns the deployment of the enclosing `cluster run` if it has this topology, unless the command has chosen another
+/// default port.
+pub(crate) fn deployment_of_run(topology: Topology) -> Option<DeploymentDir> {
     let dir = open_any(Path::new(&std::env::var_os("BALAS_DIR")?)).ok()?;
     let port: u16 = std::env::var("BALASCLI_PORT").ok()?.parse().ok()?;
-    let is_member = dir.with_role(Role::ClusterNode).any(|node| node.port == port);
-    is_member.then_some(dir)
+    let is_member = dir.nodes.iter().any(|node| node.port == port);
+    (is_member && Topology::of(&dir) == topology).then_some(dir)
 }
 
 fn sentinel_of_run() -> Option<Address> {
