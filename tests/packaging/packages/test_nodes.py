@@ -1,6 +1,7 @@
 """What a test can do to the nodes, and that nothing of it remains after a reset."""
 
 import socket
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -82,6 +83,16 @@ def test_a_reset_waits_for_commands_that_were_sent(balas_server: Server, first: 
         with suppress(ConnectionResetError):
             connection.makefile("rb").read()
     assert call(balas_server.node, "DBSIZE") == 0
+
+
+def test_a_data_only_reset_waits_for_commands_that_were_sent(balas_server: Server) -> None:
+    with send(balas_server.node, "GET b\r\n" * 50_000 + "SET b 1\r\nQUIT") as connection:
+        start = time.monotonic()
+        balas_server.reset(data_only=True)
+        # The wait is limited, because a shared worker may never become idle.
+        has_timed_out = time.monotonic() - start >= 2
+        connection.makefile("rb").read()
+    assert call(balas_server.node, "DBSIZE") == 0 or has_timed_out
 
 
 def test_a_reset_undoes_changes_of_files(tmp_path: Path) -> None:

@@ -3,9 +3,11 @@
 use super::baseline::{TIMEOUT_MS, with_short_timeout};
 use super::ready;
 use super::status::{self, State, running};
+use super::test_clients::{CONNECTION_NAME, wait_until_idle};
 use crate::cluster::temporary::TempDeployment;
 use client::{Address, Client, Info};
 use common::approval::Approval;
+use common::parallel::in_parallel;
 use local::conf::MASTER_NAME;
 use local::dir::{NodeDir, Role};
 use local::options::Topology;
@@ -68,7 +70,7 @@ pub(super) fn restart(node: &NodeDir, deployment: &mut TempDeployment<'_>) -> Re
     wait_ready_if_complete(deployment)
 }
 
-/// Runs FLUSHALL on all masters, and waits for their replicas.
+/// Runs FLUSHALL on all masters after the test's pending commands, and waits for their replicas.
 pub(super) fn flush(deployment: &TempDeployment<'_>) -> Result<(), Error> {
     let local = &deployment.local;
     let mut servers = local.dir.nodes.iter().filter(|node| node.role != Role::Sentinel);
@@ -78,20 +80,19 @@ pub(super) fn flush(deployment: &TempDeployment<'_>) -> Result<(), Error> {
     }
     ready::wait(deployment, None)?;
     let roles = status::roles(local)?;
-    for master in roles.iter().filter(|server| server.master.is_none()) {
+    let (auth, interrupt) = (&local.auth, deployment.interrupt);
+    in_parallel(roles.iter().filter(|server| server.master.is_none()), |master| {
         let followers = roles.iter().filter(|server| server.master == Some(master.port.into()));
         let addresses: Vec<Address> = followers.map(|server| Address::local(server.port)).collect();
-        let mut client = Client::open(&Address::local(master.port), &local.auth)?;
+        let mut client = Client::open(&Address::local(master.port), auth)?;
+        // A shared worker may never become idle, and the settings may forbid CLIENT.
+        if client.request(&["CLIENT", "SETNAME", CONNECTION_NAME]).is_ok() {
+            let _ = wait_until_idle(&mut client);
+        }
         client.request(&["FLUSHALL", "SYNC"])?;
-        replicas::wait_caught_up(
-            &mut client,
-            &addresses,
-            &local.auth,
-            steady::TIMEOUT_MS,
-            deployment.interrupt,
-        )?;
-    }
-    Ok(())
+        replicas::wait_caught_up(&mut client, &addresses, auth, steady::TIMEOUT_MS, interrupt)
+    })
+    .map(drop)
 }
 
 /// Waits for readiness only if all nodes are running, because otherwise the deployment may never become ready.

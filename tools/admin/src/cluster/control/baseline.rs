@@ -5,7 +5,8 @@
 //! is not known to be harmless. So the effect of a new command cannot reach the next test.
 
 use super::status::State;
-use client::{Auth, Client, ClientError, Info, Value, attribute};
+use super::test_clients::{CONNECTION_NAME, wait_until_idle};
+use client::{Auth, Client, ClientError, Info, Value};
 use common::parallel::in_parallel;
 use local::dir::{NodeDir, Role};
 use local::process;
@@ -49,8 +50,6 @@ const CLEAR: [&str; 7] = [
 /// If this field of INFO is missing, the test has reset the statistics, and its commands are unknown.
 const MARK: &str = "cmdstat_module|help";
 
-const CONNECTION_NAME: &str = "balas-control";
-
 pub(super) struct Baseline(Vec<NodeBaseline>);
 
 /// A connection to a node, and the node's initial state.
@@ -63,27 +62,6 @@ struct NodeBaseline {
     master: Option<u64>,
     /// The commands whose effects cannot be flushed.
     lasting: BTreeSet<String>,
-}
-
-/// One of the test's connections, parsed from CLIENT LIST.
-struct TestClient {
-    id: String,
-    /// Whether the client is blocked, subscribed, monitoring or in a transaction.
-    is_waiting: bool,
-    has_input: bool,
-}
-
-impl TestClient {
-    /// Returns `None` for the connections of nodes and of this process.
-    fn parse(line: &str) -> Option<TestClient> {
-        let field = |name| attribute(line, ' ', name).unwrap_or_default();
-        let is_node = field("flags").contains(['M', 'S']) || field("name").starts_with("sentinel-");
-        (!is_node && field("name") != CONNECTION_NAME).then(|| TestClient {
-            id: field("id").to_owned(),
-            is_waiting: field("flags").contains(['b', 'P', 'O', 'x']),
-            has_input: field("qbuf") != "0",
-        })
-    }
 }
 
 /// Returns `auth` with a timeout of [`TIMEOUT_MS`].
@@ -210,42 +188,17 @@ impl NodeBaseline {
         // CLIENT LIST omits connections that have not been accepted yet. They are accepted in order, so once a new
         // connection gets a reply, all of the test's connections are listed.
         Client::open(&self.node.address(), &self.auth)?.request(&["PING"])?;
-        let waiting = self.waiting_clients()?;
+        let waiting = wait_until_idle(&mut self.client)?;
         if waiting.is_empty() {
             return Ok(());
         }
         for id in waiting {
             self.client.request(&["CLIENT", "UNBLOCK", &id, "ERROR"])?;
         }
-        for id in self.waiting_clients()? {
+        for id in wait_until_idle(&mut self.client)? {
             self.client.request(&["CLIENT", "KILL", "ID", &id])?;
         }
         Ok(())
-    }
-
-    /// Lets the node run all commands that have been sent to it, such as a pipeline whose replies the test has not
-    /// awaited. Then returns the IDs of the waiting clients.
-    fn waiting_clients(&mut self) -> Result<Vec<String>, Error> {
-        let clients = wait_for("the test's last commands", TIMEOUT_MS, &Interrupt::default(), || {
-            let before = self.test_calls()?;
-            let clients = self.test_clients()?;
-            let after = self.test_calls()?;
-            let is_quiet =
-                before == after && clients.iter().all(|client| client.is_waiting || !client.has_input);
-            Ok(is_quiet.then_some(clients))
-        })?;
-        Ok(clients.into_iter().filter(|client| client.is_waiting).map(|client| client.id).collect())
-    }
-
-    /// Returns the command statistics, excluding the commands that this process uses to inspect the node.
-    fn test_calls(&mut self) -> Result<BTreeMap<String, String>, Error> {
-        let calls = self.info("commandstats")?;
-        let others = calls.prefixed("cmdstat_").filter(|(name, _)| !["info", "client|list"].contains(name));
-        Ok(others.map(|(name, counts)| (name.to_owned(), counts.to_owned())).collect())
-    }
-
-    fn test_clients(&mut self) -> Result<Vec<TestClient>, Error> {
-        Ok(self.run(&["CLIENT LIST"])?.text().lines().filter_map(TestClient::parse).collect())
     }
 
     /// Deletes the keys and functions of a master, and returns its offset afterwards.

@@ -6,6 +6,7 @@ mod baseline;
 mod clock;
 mod ready;
 mod status;
+mod test_clients;
 
 use super::temporary::TempDeployment;
 use crate::args::control::Control;
