@@ -156,20 +156,20 @@ fn a_user_who_may_only_dump_reads_one_key_at_a_time() {
 type Answer = fn(&[String], &mut Client) -> Value;
 
 /// A proxy that imitates a managed service.
-struct ServiceLevel {
+struct Service {
     address: String,
     is_stopped: Arc<AtomicBool>,
 }
 
-impl ServiceLevel {
-    fn start(server: &Server, answer: Answer) -> ServiceLevel {
+impl Service {
+    fn start(server: &Server, answer: Answer) -> Service {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let service =
-            ServiceLevel { address: listener.local_addr().unwrap().to_string(), is_stopped: Arc::default() };
+            Service { address: listener.local_addr().unwrap().to_string(), is_stopped: Arc::default() };
         let (port, is_stopped) = (server.port, service.is_stopped.clone());
         thread::spawn(move || {
             for stream in listener.incoming().take_while(|_| !is_stopped.load(Ordering::Relaxed)) {
-                thread::spawn(move || ServiceLevel::serve(stream?, port, answer));
+                thread::spawn(move || Service::serve(stream?, port, answer));
             }
         });
         service
@@ -184,7 +184,7 @@ impl ServiceLevel {
     }
 }
 
-impl Drop for ServiceLevel {
+impl Drop for Service {
     fn drop(&mut self) {
         self.is_stopped.store(true, Ordering::Relaxed);
         let _ = TcpStream::connect(&self.address);
@@ -232,12 +232,68 @@ fn a_scan_that_finds_too_few_keys_is_no_success() {
         _ => server.call(words),
     };
     for answer in [repeats_one_name, loses_values] {
-        let (service, dir) = (ServiceLevel::start(&server, answer), TempDir::new());
+        let (service, dir) = (Service::start(&server, answer), TempDir::new());
         let line = format!("backup {} {} --scan --timeout 0", service.address, dir.display());
         assert_output(balas(&line), 1, "only 1 of its 5 keys");
     }
-    let service = ServiceLevel::start(&server, repeats_one_name);
+    let service = Service::start(&server, repeats_one_name);
     assert_output(balas(&format!("diff {} {file} --match 1", service.address)), 2, "only 1 of its 5 keys");
+}
+
+#[test]
+fn replaced_keys_are_not_missing_from_a_service_that_does_not_count_changes() {
+    let server = server_with_five_keys(&[]);
+    let replaces_keys = Service::start(&server, |words, server| {
+        if words[0] == "DUMP" {
+            let key = &words[1];
+            server.call(&["DEL", key]);
+            server.call_line(&format!("MSET {key}a 1 {key}b 1"));
+        }
+        without_fields(&["rdb_"], words, server)
+    });
+    assert_output(scan_backup(&replaces_keys), 0, "Saved");
+    let omits_keys = Service::start(&server, |words, server| match words[0].as_str() {
+        "SCAN" => server.call(&["EVAL", "return {'0', {'1a'}}", "0"]),
+        _ => without_fields(&["rdb_"], words, server),
+    });
+    assert_output(scan_backup(&omits_keys), 1, "only 1 of its 10 keys");
+}
+
+fn scan_backup(service: &Service) -> (Option<i32>, String) {
+    let dir = TempDir::new();
+    balas(&format!("backup {} {} --scan --timeout 0", service.address, dir.display()))
+}
+
+#[test]
+fn a_changing_value_is_read_whole_only_if_its_payload_fits() {
+    let writes_between_pieces: Answer =
+        |words, server| {
+            match words[0].as_str() {
+                "LRANGE" if words[2] == "0" => _ = server.call_line("LPOP list"),
+                "ZRANGE" if words[2] == "1" => _ = server.call(&[
+                    "EVAL",
+                    "redis.call('ZADD', 'zset', -redis.call('ZCARD', 'zset'), -redis.call('ZCARD', 'zset'))",
+                    "0",
+                ]),
+                _ => {}
+            }
+            server.call(words)
+        };
+    let server = source(Kind::Stock);
+    let service = Service::start(&server, writes_between_pieces);
+    eval(&server, "for n = 1, 20000 do redis.call('ZADD', 'zset', n, n) end");
+    limit_memory(&server, "noeviction", 80);
+    assert_output(scan_backup(&service), 0, "Saved 1 key");
+
+    run(&server, &["DEL zset", "CONFIG SET maxmemory 0"]);
+    eval(&server, "for n = 1, 200 do redis.call('RPUSH', 'list', ('x'):rep(10000)) end");
+    limit_memory(&server, "noeviction", 80);
+    for rule in ["+memory", "-memory"] {
+        run(&server, &[&format!("ACL SETUSER default {rule}"), "CONFIG SET rdbcompression no"]);
+        assert_output(scan_backup(&service), 1, "keeps changing");
+        run(&server, &["CONFIG SET rdbcompression yes"]);
+        assert_output(scan_backup(&service), 0, "Saved 1 key");
+    }
 }
 
 #[test]
@@ -264,7 +320,7 @@ fn evictions_during_the_run_are_reported() {
         server.call(words)
     };
     let server = Server::start(Kind::Stock, &["maxmemory-policy allkeys-random"]);
-    let (service, dir) = (ServiceLevel::start(&server, evicts), TempDir::new());
+    let (service, dir) = (Service::start(&server, evicts), TempDir::new());
     assert_output(balas(&format!("backup {} {} --scan", service.address, dir.display())), 0, "evicted 1 key");
     assert_output(balas(&format!("diff {} {}", service.address, dir.display())), 0, "evicted 1 key");
 }
@@ -273,7 +329,7 @@ fn evictions_during_the_run_are_reported() {
 fn one_shard_that_poses_as_a_server_is_rejected() {
     let (cluster, dir) = (formed(Kind::Balas, 2), TempDir::new());
     let node = &cluster.nodes[0];
-    let service = ServiceLevel::start(node, |words, server| {
+    let service = Service::start(node, |words, server| {
         without_fields(&["redis_mode", "server_mode", "cluster_"], words, server)
     });
     assert_output(
@@ -288,7 +344,7 @@ fn one_shard_that_poses_as_a_server_is_rejected() {
 fn a_service_without_a_role_is_a_master() {
     let server = server_with_five_keys(&[]);
     let service =
-        ServiceLevel::start(&server, |words, server| without_fields(&["role", "master_"], words, server));
+        Service::start(&server, |words, server| without_fields(&["role", "master_"], words, server));
     assert_scan_equals(&service.address, &save(&server));
 }
 
@@ -305,7 +361,7 @@ fn a_slow_dump_does_not_shorten_relative_ttls() {
             scope.spawn(move || {
                 let server = server_with_five_keys(&[]);
                 run(&server, &["DEL 4 5", &format!("ACL SETUSER default {rules}")]);
-                assert_scan_equals(&ServiceLevel::start(&server, delays_dump).address, &save(&server));
+                assert_scan_equals(&Service::start(&server, delays_dump).address, &save(&server));
             });
         }
     });

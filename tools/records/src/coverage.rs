@@ -61,6 +61,7 @@ impl Coverage {
         })?;
         let missing = counted.saturating_sub(found).saturating_sub(monitor.changes - self.changes_before);
         let is_complete = missing == 0
+            || monitor.has_uncounted_changes
             || missing <= expiring_keys(&monitor.info, self.db)
                 && may_keep_expired_keys(client, &monitor.info)?;
         Ok((!is_complete).then_some(Shortfall { found, counted }))

@@ -503,7 +503,7 @@ impl KeyReader {
         })
     }
 
-    /// Reads a key in pieces. If that is impossible, uses DUMP, unless the key is known to be too large.
+    /// Reads a key in pieces. If that is impossible or unnecessary, uses DUMP, unless the key is known to be too large.
     fn read_oversized(
         &mut self,
         names: &Names,
@@ -522,6 +522,7 @@ impl KeyReader {
             monitor,
             key,
             size,
+            has_changed: false,
             clock_offset_ms: self.clock_offset_ms,
             limits: Limits::default(),
         };

@@ -7,6 +7,7 @@ use std::time::UNIX_EPOCH;
 use survey::clock::Stopwatch;
 
 const REFRESH_MS: u64 = 100;
+const CHANGES_FIELD: &str = "rdb_changes_since_last_save";
 /// The size of the reply buffer that Redis allocates for every client, so even a full cache has room for it.
 const PIPELINE_BYTES_MIN: u64 = 16 << 10;
 const PIPELINE_BYTES_MAX: u64 = 1 << 20;
@@ -20,6 +21,14 @@ pub(crate) fn unix_ms() -> i64 {
     survey::clock::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }
 
+/// Whether a directive is set to `yes`. Returns false if the node rejects CONFIG GET.
+pub(crate) fn is_enabled(client: &mut Client, directive: &str) -> Result<bool, NodeError> {
+    match client.request(&["CONFIG", "GET", directive]) {
+        Err(error) if error.cause.is_unavailable() => Ok(false),
+        reply => Ok(Info::from_pairs(&reply?).text(directive) == "yes"),
+    }
+}
+
 pub(crate) struct Monitor {
     /// The latest INFO.
     pub info: Info,
@@ -30,19 +39,23 @@ pub(crate) struct Monitor {
     pub evicted_keys: u64,
     /// The number of changes since the first INFO. Each new key counts at least once.
     pub changes: u64,
+    /// The node has added or removed keys, but does not report the number of changes.
+    pub has_uncounted_changes: bool,
 }
 
 impl Monitor {
     pub(crate) fn new(client: &mut Client, info: Info) -> Result<Monitor, NodeError> {
-        const DIRECTIVE: &str = "replica-ignore-maxmemory";
-        let mut replica_ignores_limit = false;
-        if !info.is_master() && info.free_bytes().is_some() {
-            match client.request(&["CONFIG", "GET", DIRECTIVE]) {
-                Err(error) if error.cause.is_unavailable() => {}
-                reply => replica_ignores_limit = Info::from_pairs(&reply?).text(DIRECTIVE) == "yes",
-            }
-        }
-        Ok(Monitor { info, age: Stopwatch::start(), replica_ignores_limit, evicted_keys: 0, changes: 0 })
+        let replica_ignores_limit = !info.is_master()
+            && info.free_bytes().is_some()
+            && is_enabled(client, "replica-ignore-maxmemory")?;
+        Ok(Monitor {
+            info,
+            age: Stopwatch::start(),
+            replica_ignores_limit,
+            evicted_keys: 0,
+            changes: 0,
+            has_uncounted_changes: false,
+        })
     }
 
     pub(crate) fn refresh(&mut self, client: &mut Client) -> Result<(), NodeError> {
@@ -53,7 +66,11 @@ impl Monitor {
             now.checked_sub(before).unwrap_or(now)
         };
         self.evicted_keys = self.evicted_keys.saturating_add(increase("evicted_keys"));
-        self.changes = self.changes.saturating_add(increase("rdb_changes_since_last_save"));
+        self.changes = self.changes.saturating_add(increase(CHANGES_FIELD));
+        self.has_uncounted_changes |= info.number(CHANGES_FIELD).is_none()
+            && (info.keys() != self.info.keys()
+                || increase("expired_keys") > 0
+                || increase("evicted_keys") > 0);
         self.info = info;
         self.age = Stopwatch::start();
         Ok(())

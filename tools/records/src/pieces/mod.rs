@@ -1,11 +1,12 @@
 //! Reads a value with many small commands, for a node that has no room for its DUMP payload.
 //!
 //! Other clients can write between the commands, so a value is accepted only when two consecutive passes agree.
+//! A pass over a changing value still measures its payload, which is often much smaller than its memory usage.
 
 mod stream;
 
 use crate::digest;
-use crate::monitor::Monitor;
+use crate::monitor::{Monitor, is_enabled};
 use crate::replies::unexpected;
 use client::{Client, ClientError, Info, Value};
 use keyspace::object::TypedValue;
@@ -37,6 +38,8 @@ pub(crate) enum PieceError {
     /// No command reads this value, or its elements, in small enough parts.
     Indivisible,
     Changed,
+    /// The payload has turned out to be small enough for DUMP.
+    Unnecessary,
     /// The node lacks this command, or the user may not run it.
     Rejected(&'static str),
     Node(ClientError),
@@ -47,6 +50,7 @@ impl fmt::Display for PieceError {
         match self {
             PieceError::Indivisible => f.write_str("it cannot be read in pieces"),
             PieceError::Changed => f.write_str("it keeps changing while it is read in pieces"),
+            PieceError::Unnecessary => f.write_str("it fits in one reply"),
             PieceError::Rejected(command) => write!(f, "reading it in pieces requires {command}"),
             PieceError::Node(error) => error.fmt(f),
         }
@@ -113,7 +117,10 @@ pub(crate) struct PieceReader<'r> {
     pub monitor: &'r mut Monitor,
     pub key: &'r [u8],
     /// The memory usage of the key. If the node does not report it, this is 0 until a pass is complete.
+    /// If [`PieceReader::read`] fails, this is the best estimate of the size of the DUMP payload.
     pub size: u64,
+    /// The current pass has noticed a concurrent write.
+    pub has_changed: bool,
     /// How far the node's clock is ahead of the local one.
     pub clock_offset_ms: i64,
     pub limits: Limits,
@@ -123,25 +130,40 @@ impl PieceReader<'_> {
     /// Returns a payload like that of DUMP, or `None` if the key does not exist.
     pub(crate) fn read(&mut self) -> Result<Option<Vec<u8>>> {
         let mut previous = None;
-        for _ in 0..PASSES_MAX {
+        for pass in 1..=PASSES_MAX {
+            self.has_changed = false;
             let object = match self.read_once() {
                 Ok(Some(object)) => object,
                 Ok(None) => return Ok(None),
                 Err(PieceError::Changed) => continue,
                 Err(error) => return Err(error),
             };
-            let summary = digest::of_object(&object);
-            if summary.is_some() && summary == previous {
-                let value = ValueRef::of(&object);
-                let dialect = dialect_of(&self.monitor.info).or_newer(Features::of(&value), Fork::Redis);
-                return Ok(Some(dump_as(value, dialect, true)));
+            // A collection is empty if it was deleted during the pass.
+            let Some(summary) = digest::of_object(&object) else { continue };
+            if !self.has_changed && previous.as_ref() == Some(&summary) {
+                return Ok(Some(self.payload(&object, true)));
             }
-            previous = summary;
-            if self.size == 0 {
+            previous = Some(summary);
+            let uncompressed_bytes = self.payload(&object, false).len() as u64;
+            if uncompressed_bytes <= self.monitor.dump_bytes() {
+                self.size = uncompressed_bytes;
+                return Err(PieceError::Unnecessary);
+            }
+            if pass == PASSES_MAX {
+                let compress = is_enabled(self.client, "rdbcompression")
+                    .map_err(|error| PieceError::Node(error.cause))?;
+                self.size = self.payload(&object, compress).len() as u64;
+            } else if self.size == 0 {
                 self.size = object.memory_bytes() as u64;
             }
         }
         Err(PieceError::Changed)
+    }
+
+    fn payload(&self, object: &Object, compress: bool) -> Vec<u8> {
+        let value = ValueRef::of(object);
+        let dialect = dialect_of(&self.monitor.info).or_newer(Features::of(&value), Fork::Redis);
+        dump_as(value, dialect, compress)
     }
 
     fn read_once(&mut self) -> Result<Option<Object>> {
@@ -206,7 +228,8 @@ impl PieceReader<'_> {
             let reply =
                 self.range("LRANGE", list.len(), sizer.next_count(self.monitor.pipeline_bytes()), &[])?;
             if reply.items().is_empty() {
-                return Err(PieceError::Changed);
+                self.has_changed = true;
+                break;
             }
             for element in reply.items() {
                 list.push(End::Tail, bytes(element)?, &self.limits);
@@ -218,20 +241,21 @@ impl PieceReader<'_> {
 
     fn sorted_set(&mut self) -> Result<ZSetValue> {
         let mut zset = ZSetValue::new();
+        let mut rank = 0;
         let mut sizer = self.sizer("ZCARD", TABLE_ENTRY_BYTES)?;
         while sizer.unread_elements > 0 {
             let count = sizer.next_count(self.monitor.pipeline_bytes());
-            let reply = self.range("ZRANGE", zset.len(), count, &[b"WITHSCORES"])?;
+            let reply = self.range("ZRANGE", rank, count, &[b"WITHSCORES"])?;
             let (pairs, _) = reply.items().as_chunks();
             if pairs.is_empty() {
-                return Err(PieceError::Changed);
+                self.has_changed = true;
+                break;
             }
             for [member, score] in pairs {
                 let score = parse_double(bytes(score)?).ok_or_else(invalid_reply)?;
-                if !zset.insert(bytes(member)?, score, &self.limits) {
-                    return Err(PieceError::Changed);
-                }
+                self.has_changed |= !zset.insert(bytes(member)?, score, &self.limits);
             }
+            rank += pairs.len();
             sizer.record(pairs.len(), &reply);
         }
         Ok(zset)

@@ -55,7 +55,8 @@ impl PieceReader<'_> {
             let count = sizer.next_count(self.monitor.pipeline_bytes()).to_string();
             let reply = self.call("XRANGE", &[start.as_bytes(), b"+", b"COUNT", count.as_bytes()])?;
             if reply.items().is_empty() {
-                return Err(PieceError::Changed);
+                self.has_changed = true;
+                break;
             }
             for entry in reply.items() {
                 let [id, items] = entry.items() else { return Err(invalid_reply()) };
