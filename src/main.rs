@@ -31,7 +31,8 @@ const ABILITIES: admin::ServerChecks = admin::ServerChecks {
     review: process::review::review,
 };
 
-/// Runs `task` on a new thread, because the stack of the first one depends on `ulimit -s`, and may be too small for a save.
+/// Runs `task` on a new thread, because the main thread's stack size depends on `ulimit -s` and may be too small for
+/// saving the dataset.
 fn on_new_thread<T: Send>(task: impl FnOnce() -> T + Send) -> T {
     let mut task = Some(task);
     let mut run = || task.take().expect("the task runs once")();

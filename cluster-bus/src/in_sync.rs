@@ -1,4 +1,5 @@
-//! The in-sync sets and pledges that masters store for synchronous shards, and their format in nodes.conf.
+//! The in-sync sets and vote records that masters store for shards with synchronous replication, and their format in
+//! nodes.conf.
 
 use crate::id::{Epoch, NodeId, ShardId};
 use std::fmt;
@@ -11,7 +12,7 @@ pub struct SetStamp {
     pub version: u64,
 }
 
-/// The nodes of a shard that have all acknowledged writes.
+/// The nodes of a shard that hold every write acknowledged to a client, and may therefore be elected.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct InSyncSet {
     pub shard: ShardId,

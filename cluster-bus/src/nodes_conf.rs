@@ -37,10 +37,11 @@ pub struct NodesConf {
     pub last_vote_epoch: Epoch,
     /// The candidates that may still win with a vote of this node. Redis ignores them.
     pub open_votes: Vec<NodeId>,
-    /// The newest sets of the synchronous shards, and the votes that concern them. Redis ignores these, too.
+    /// The newest in-sync set of each synchronous shard. `pledges` holds the votes that still bind this node. Redis
+    /// ignores both.
     pub in_sync_sets: Vec<InSyncSet>,
     pub pledges: Vec<VotePledge>,
-    /// The replicas that this master is dropping from its set.
+    /// The replicas that this master is removing from its in-sync set.
     pub leaving_members: Vec<NodeId>,
     /// All nodes have reported that they support re-election. This is saved because a node that is down cannot report
     /// it again.
@@ -299,7 +300,7 @@ impl NodeRecord {
             "client-tcp-port" => self.for_clients.tcp_port = value.parse().map_err(|_| bad())?,
             "client-tls-port" => self.for_clients.tls_port = value.parse().map_err(|_| bad())?,
             "availability-zone" => self.for_clients.zone = value.to_owned(),
-            // Later versions add fields, such as `replica-priority`. They only repeat what a node announces.
+            // Ignore fields added by later versions, such as `replica-priority`. Heartbeats carry the same information.
             _ => {}
         }
         Ok(())

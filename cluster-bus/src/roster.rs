@@ -1,5 +1,7 @@
-//! Decides which replicas a synchronous master waits for, in both cluster and standalone mode. A replica is *listed* if
-//! it is in the newest in-sync set.
+//! Decides which replicas a synchronous master waits for, in both cluster and standalone mode.
+//!
+//! The *in-sync set* names the nodes that may be promoted in a failover. A new set takes effect once the *voters*,
+//! which decide failovers, have *stored* it. A replica is *listed* if it is in the newest set.
 //!
 //! ```text
 //!               keeps up              has all committed writes
@@ -110,7 +112,8 @@ struct AwaitedReplica<Id> {
 #[derive(Debug)]
 pub struct ReplicaRoster<Id> {
     awaited: Vec<AwaitedReplica<Id>>,
-    /// Dropped replicas that have all acknowledged writes, because writes have been refused since.
+    /// Dropped replicas that still hold every acknowledged write, because the master has refused writes since dropping
+    /// them.
     still_complete: Vec<Id>,
     last: Option<ReviewRound>,
 }
@@ -187,8 +190,8 @@ impl<Id: Clone + PartialEq> ReplicaRoster<Id> {
         self.awaited.iter().filter(|replica| replica.is_electable).map(|replica| &replica.id)
     }
 
-    /// Returns the replicas that are not in the newest set, but may be in the stored one, or have the only other copy
-    /// of acknowledged writes.
+    /// Returns the unlisted replicas that still matter for a failover: those that may be in the stored set, and those
+    /// that hold the only other copy of acknowledged writes.
     pub fn leaving(&self) -> impl Iterator<Item = &Id> {
         let complete = self.still_complete.iter().filter(|id| self.electable().all(|other| other != *id));
         self.electable().chain(complete).filter(|id| self.listed().all(|listed| listed != *id))

@@ -41,7 +41,7 @@ pub struct RoutingTable {
     pub migrating: Vec<(Slot, u16)>,
     /// The slots that this node is importing, in ascending order, with the index of the source.
     pub importing: Vec<(Slot, u16)>,
-    /// The slots of atomic migrations that this shard does not own. Clients must not see their keys.
+    /// The slots that are part of an atomic migration and not owned by this shard. Clients must not see their keys.
     pub hidden: SlotSet,
     /// The slots that this master is handing over. Commands for them wait.
     pub held: SlotSet,

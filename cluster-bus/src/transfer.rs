@@ -15,7 +15,8 @@ use std::fmt;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Stage {
     Exporting,
-    /// The source may release the slots at any moment. Its successor must assume that it has.
+    /// The source may release the slots at any moment. After a failover, the new master must assume that they were
+    /// released.
     Offered,
     /// The target may take the slots. The source gets them back only if the target refuses them.
     Released,
@@ -75,7 +76,8 @@ pub struct Transfer {
     pub stage: Stage,
     /// The master of the other side.
     pub peer: NodeId,
-    /// The peer uses Valkey's protocol: the grant is final, and no stages are exchanged on the bus.
+    /// The peer uses Valkey's protocol: the source's permission to take the slots is final, and no stages are exchanged
+    /// on the bus.
     pub has_stock_peer: bool,
     pub slots: SlotSet,
 }

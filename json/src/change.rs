@@ -167,8 +167,8 @@ impl Value {
         if self.view().as_object().is_none() {
             *self = Value::EMPTY_OBJECT;
         }
-        // New members are added in batches. The batch is flushed before each removal, because a removal moves the last
-        // member.
+        // New members are collected and added together. A removal moves the object's last member into the gap, so the
+        // pending members must be added before it to get the same member order as adding them one by one.
         let (mut names, mut values) = (Names::default(), Vec::new());
         for (name, patch) in members.iter() {
             if patch.is_null() {

@@ -33,8 +33,9 @@ pub const MAPPED_BYTES: usize = 64 << 20;
 /// 255 GB.
 const MAPPED_GROWING_BYTES: usize = 4 << 20;
 
-/// Returns the size to request for a block that is likely to grow. The allocator sees only the size, so an unusual size
-/// signals that the block should be mapped: it ends 8 bytes before a page boundary.
+/// Returns the size to request for a block that is likely to grow. Large growing blocks should get their own memory
+/// mapping, but the size is the only hint that can be passed to the allocator. So their size is rounded to a
+/// recognizable value, at which the block ends 8 bytes before a page boundary.
 #[inline]
 pub const fn growing(bytes: usize) -> usize {
     const UNUSED: usize = LARGE_OFFSET + 8;

@@ -58,7 +58,7 @@ struct DbCounts {
     expires: KeyCounts,
     timed: KeyCounts,
     first_field_expiries: EarliestFieldExpiries,
-    /// 1 for each slot with extended streams.
+    /// 1 for each slot with [extended streams](crate::types::stream::StreamValue::is_extended), otherwise 0.
     streams: KeyCounts,
 }
 
@@ -182,8 +182,8 @@ impl Keyspace {
         })
     }
 
-    /// Swaps the keys of two databases, for SWAPDB. Side tables are not swapped. Returns false if a database
-    /// does not exist.
+    /// Swaps the keys of two databases, for SWAPDB. The *side tables* (watching, tracking and blocked clients) are not
+    /// swapped. Returns false if a database does not exist.
     ///
     /// Requires: exclusive access. Otherwise, clients could see an intermediate state.
     pub fn swap(&self, a: usize, b: usize) -> bool {
@@ -212,8 +212,8 @@ impl Keyspace {
         }
     }
 
-    /// Returns the first slot of each partition in which one of `dbs` has keys, in order. The caller may add or remove keys in
-    /// the one just returned.
+    /// Returns, in order, the first slot of each partition that has keys in any of `dbs`. While iterating, the caller
+    /// may add or remove keys in the current partition.
     pub fn used_slots(&self, dbs: &[usize]) -> impl Iterator<Item = Slot> {
         used_slots(dbs.iter().filter_map(|&db| self.db(db)))
     }
@@ -232,7 +232,7 @@ fn used_slots<'k>(dbs: impl IntoIterator<Item = &'k Db>) -> impl Iterator<Item =
 }
 
 impl Db {
-    /// Returns the number of the database, as in SELECT.
+    /// Returns the database index, as used by SELECT.
     #[inline]
     pub fn index(&self) -> usize {
         self.index
@@ -422,7 +422,7 @@ impl Db {
         match data.get(key).and_then(Entry::object_arc).map(Deref::deref) {
             Some(Object::Set(set)) => set.prefetch(arguments(2).map(Element::Bytes)),
             Some(Object::Hash(hash)) => hash.prefetch(arguments(2)),
-            // The member can follow a score, or another member.
+            // The member is argument 2 (as in ZSCORE) or argument 3 (as in ZADD), so prefetch both.
             Some(Object::ZSet(zset)) => {
                 (2..=3).for_each(|index| zset.prefetch(arguments(index).map(Element::Bytes)))
             }
@@ -459,7 +459,8 @@ impl Db {
         }
     }
 
-    /// Removes all keys, for FLUSHDB, and returns those that no snapshot has taken over. Side tables stay.
+    /// Removes all keys, for FLUSHDB, and returns their tables for the caller to free. Tables that a running snapshot
+    /// still needs are handed to the snapshot instead. Watching, tracking and blocked clients stay registered.
     ///
     /// Requires: exclusive access. Otherwise, clients could see an intermediate state.
     pub fn take_all(&self) -> Vec<Table<Entry>> {
@@ -553,7 +554,7 @@ impl SlotGuard<'_> {
         self.db.partitions.first_slot(self.slot)
     }
 
-    /// Returns the number of the database.
+    /// Returns the database index.
     #[inline]
     pub fn db_index(&self) -> usize {
         self.db.index

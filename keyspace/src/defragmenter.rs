@@ -211,7 +211,7 @@ impl Defragmenter {
     }
 }
 
-/// Whether a name in a B-tree, or the node with the pointer to it, should move.
+/// Returns whether a B-tree key's bytes, or the tree node that holds the key, are in a sparse page.
 #[expect(clippy::borrowed_box, reason = "the address of the box is that of the node")]
 pub(crate) fn is_name_sparse(name: &Box<[u8]>, is_sparse: IsSparse) -> bool {
     is_sparse(name) || name.first().is_some_and(|first| is_sparse(first))

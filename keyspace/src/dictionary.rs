@@ -28,7 +28,7 @@ pub const LENGTHS: RangeInclusive<usize> = 100..=64 * 1024;
 pub(crate) const HEADER_BYTES: usize = 3;
 /// LZ4 looks back 64 KB at most, so the first 16 KB of a string can use the whole dictionary.
 pub(crate) const DICTIONARY_BYTES: usize = 48 * 1024;
-/// The number of the empty dictionary, which always exists.
+/// The index of the empty dictionary, which always exists.
 const EMPTY: u8 = 0;
 
 static DICTIONARY_SLOTS: [DictionarySlot; 64] = [const { DictionarySlot::new() }; 64];
@@ -67,8 +67,8 @@ impl DictionarySlot {
     }
 }
 
-/// The content of a dictionary, which can be saved or passed to another process. Wrong content costs memory but no data,
-/// because every process compresses its own strings.
+/// The bytes of a dictionary, which can be saved or sent to another process. A wrong dictionary only worsens
+/// compression and cannot corrupt data, because compressed strings never leave the process that compressed them.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct DictionaryContent(pub(crate) Arc<Vec<u8>>);
 
@@ -109,7 +109,8 @@ impl Dictionary {
         Some(Dictionary { number: number as u8, content })
     }
 
-    /// Returns a dictionary that needs no number. Requires: its strings are only measured, and never stored.
+    /// Creates a dictionary without registering it in the global table. Requires: strings compressed with it are only
+    /// measured, never stored.
     pub(crate) fn for_measuring(DictionaryContent(content): DictionaryContent) -> Dictionary {
         Dictionary { number: EMPTY, content }
     }

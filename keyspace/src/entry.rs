@@ -122,13 +122,13 @@ fn store_compressed(string: Compressed<'_>, key_len: usize, expires: bool) -> St
     StoredValue::String { bytes: string.0, tag: COMPRESSED }
 }
 
-/// Returns the memory that compression saves for a string that is stored in its entry.
+/// Returns the number of bytes that compression saves for an inline string.
 fn saved_inline_bytes(string: Compressed<'_>, key_len: usize, expires: bool) -> usize {
     let stored_bytes = allocated(head_bytes(key_len, expires) + string.0.len());
     string_memory_bytes(string.plain_len(), key_len, expires).saturating_sub(stored_bytes)
 }
 
-/// Returns the memory of an entry with a string that is stored in `len` bytes.
+/// Returns the total size in bytes of an entry whose string has the stored length `len`.
 pub(crate) fn string_memory_bytes(len: usize, key_len: usize, expires: bool) -> usize {
     let head = head_bytes(key_len, expires);
     if len > INLINE_MAX || is_smaller_as_object(len, key_len, expires) {
@@ -263,7 +263,8 @@ impl Entry {
         }
     }
 
-    /// Returns a compressed string as an object that keeps its current value. Does not decode it.
+    /// Returns a compressed string as a shared object that later writes to the key do not affect. Does not decompress
+    /// it.
     pub fn share_compressed(&self) -> Option<SharedObject> {
         let string = self.compressible()?.as_compressed()?;
         let copy =
@@ -492,7 +493,7 @@ impl Entry {
         self.0.take_object()
     }
 
-    /// Returns the memory of the entry, including its object.
+    /// Returns the size of the entry in bytes, including its object.
     pub fn memory_bytes(&self) -> usize {
         self.0.size() + self.object_arc().map_or(0, |object| object_bytes(object))
     }
@@ -536,7 +537,8 @@ impl Entry {
         self.address().prefetch(2);
     }
 
-    /// Prefetches the first kilobyte of the block with the value. After an eviction, the next value is written there.
+    /// Prefetches the first kilobyte of the value's allocation. Once the key is evicted, the allocator is likely to
+    /// reuse that memory for the next write.
     pub(crate) fn prefetch_for_reuse(&self) {
         let (address, bytes) = match self.object_arc().and_then(|object| object.as_contiguous()) {
             Some(string) => (Address::of(string.as_ptr()), string.len()),
@@ -578,7 +580,7 @@ fn unpack(packing: Packing, bytes: &[u8], extra_bytes: usize) -> Object {
     Object::from_pack(packing, copy.into())
 }
 
-/// Returns the memory of a `SharedObject`: the reference count, the object, and its own allocations.
+/// Returns the size of a `SharedObject` in bytes: the reference count, the object, and the object's allocations.
 fn object_bytes(object: &Object) -> usize {
     WORD_BYTES + size_of::<Object>() + object.memory_bytes()
 }

@@ -174,10 +174,10 @@ pub enum NoVictim {
 #[derive(Default)]
 pub struct Evictor {
     config: EvictionConfig,
-    /// At most [`POOL`] candidates, with the best one at the end. A key can be there twice.
+    /// At most [`POOL`] candidates, sorted with the best last. May contain duplicates.
     pool: Vec<Candidate>,
     sources: BTreeMap<usize, DbSampler>,
-    /// The time of the last victim, and of the scores in the pool.
+    /// The time of the last eviction attempt. The scores in the pool were computed for this time.
     now_ms: i64,
     /// The number of keys evicted in the millisecond `now_ms`.
     victims: usize,
@@ -218,7 +218,7 @@ impl Candidate {
 }
 
 const POOL: usize = 144;
-/// The largest sample of one database, unless a single victim needs more.
+/// Maximum number of keys to sample per database and round, unless `maxmemory-samples` requires more for one eviction.
 const ROUND_KEYS: usize = 256;
 /// A round evicts at most `1 / ROUND_FRACTION` of all keys, because better victims may have been written since it
 /// began.
@@ -246,7 +246,8 @@ impl Evictor {
             self.set_time(now_ms);
         }
         let policy = config.policy;
-        // The loop repeats if all candidates were used or removed, or if a sample has met only empty buckets.
+        // Retry if every candidate has been accessed or deleted since it was sampled, or if sampling found only empty
+        // buckets.
         loop {
             let exhausted = self.exhausted.take().and_then(|db| keyspace.db(db));
             if self.victims_left == 0 || self.pool.is_empty() {
@@ -365,7 +366,8 @@ impl Evictor {
     }
 }
 
-/// Returns the databases to sample. A random policy has nothing to compare, so it gets the database of one random key.
+/// Returns the databases to sample. A random policy does not compare keys, so it samples a single database, chosen at
+/// random and weighted by key count.
 fn populations<'k>(keyspace: &'k Keyspace, policy: Policy, rng: &mut fastrand::Rng) -> Vec<Population<'k>> {
     let all = keyspace.dbs().iter().filter_map(|db| Population::of(db, policy.is_volatile()));
     let mut keys = 0;

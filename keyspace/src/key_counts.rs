@@ -87,7 +87,7 @@ impl KeyCounts {
 
 /// Returns the index at which the sum of `counts` exceeds `left`, and subtracts the counts before it from `left`.
 fn locate<T>(counts: &[T], count_of: impl Fn(&T) -> u64, left: &mut u64) -> Option<usize> {
-    /// Number of counts summed per branch.
+    /// Counts are summed in runs of this length, so that only one comparison is needed per run.
     const RUN: usize = 8;
     let mut is_here = |count: u64| left.checked_sub(count).map(|rest| *left = rest).is_none();
     let runs = counts.as_chunks::<RUN>().0.iter();

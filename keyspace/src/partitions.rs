@@ -8,7 +8,7 @@
 
 use protocol::{SLOT_COUNT, Slot};
 
-/// Outside a cluster, the databases share this number of partitions. Each takes about 100 bytes when it is used.
+/// Outside a cluster, the target number of partitions across all databases. Each takes about 100 bytes once used.
 const SHARED: usize = 4096;
 /// Minimum number of partitions per thread in each database, to keep lock contention low.
 pub(crate) const PER_THREAD: usize = 8;
@@ -16,7 +16,7 @@ pub(crate) const PER_THREAD: usize = 8;
 /// The mapping from slots to partitions. It is the same for all databases in a keyspace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Partitions {
-    /// The number of low bits in which the slots of a partition differ.
+    /// Each partition covers `2^slot_bits` consecutive slots.
     slot_bits: u32,
 }
 

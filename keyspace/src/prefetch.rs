@@ -24,7 +24,7 @@ impl Address {
     }
 }
 
-/// Loads the memory of a slice.
+/// Prefetches the contents of a slice.
 #[inline]
 pub(crate) fn prefetch_all<T>(items: &[T]) {
     items.iter().step_by(CACHE_LINE / size_of::<T>()).for_each(|item| prefetch(item));

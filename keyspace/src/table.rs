@@ -132,7 +132,7 @@ impl<T> Table<T> {
         root.first.into_iter().chain(rest).flat_map(Bucket::into_chain).map(|(_, item)| item)
     }
 
-    /// Returns the memory of the table, without that of its items. Visits all buckets.
+    /// Returns the size of the table in bytes, excluding allocations owned by its items. Visits all buckets.
     pub fn memory_bytes(&self) -> usize {
         let root = &self.root;
         let segments = root.rest.as_deref().map_or(&[][..], Vec::as_slice);
@@ -405,7 +405,7 @@ impl<T: Item> Table<T> {
                 return bucket.chain_items().nth(place);
             }
         }
-        // If the items are in very few buckets, use the next one that is found.
+        // Sampling kept hitting free lanes. Fall back to the first item after a random position.
         self.buckets_from(rng.u64(..)).flatten().next()
     }
 }

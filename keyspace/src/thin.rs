@@ -1,7 +1,7 @@
 //! `ThinBytes`: a reference-counted byte string behind a thin pointer.
 //!
-//! `Box<[u8]>` has two words. There are many set members and hash fields, and most are short. So their length
-//! is stored in their block, and `Option<ThinBytes>` has only one word:
+//! `Box<[u8]>` takes two words, which is significant for large numbers of short set members and hash fields.
+//! `ThinBytes` stores the length in the heap block instead, so even `Option<ThinBytes>` takes one word:
 //!
 //! ```text
 //!  ptr ──▶ ┌────────┬────────┬────────────────┬────────┐
@@ -81,7 +81,7 @@ impl ThinBytes {
         (0..cache_lines).for_each(|line| prefetch(self.0.as_ptr().wrapping_add(line * CACHE_LINE)));
     }
 
-    /// Returns the allocated memory.
+    /// Returns the size of the allocation in bytes.
     pub fn memory_bytes(&self) -> usize {
         layout(self.len()).size()
     }
@@ -98,7 +98,8 @@ impl ThinBytes {
         }
     }
 
-    /// Whether there is no other owner. If so, all accesses of former owners have ended.
+    /// Returns whether this is the only reference. The `Acquire` load synchronizes with the drops of former owners, so
+    /// their accesses have completed.
     #[inline]
     fn is_unique(&self) -> bool {
         self.owners().load(Ordering::Acquire) == 1
@@ -150,7 +151,8 @@ impl SharedBytes {
         }
     }
 
-    /// Whether the bytes have a block of their own.
+    /// Returns whether the slice covers its whole block, as it does after [`SharedBytes::copy_of`]. The block may still
+    /// be shared with other owners.
     pub fn is_copy(&self) -> bool {
         self.start == 0 && self.behind == 0
     }
@@ -161,7 +163,7 @@ impl SharedBytes {
         self.block.prefetch(1);
     }
 
-    /// Prefetches about `len` bytes from `offset` on, without waiting for the header.
+    /// Prefetches about `len` bytes starting at `offset`. Does not read the header, which could itself be a cache miss.
     #[inline(always)]
     pub fn prefetch(&self, offset: usize, len: usize) {
         let first = self.block.0.as_ptr().wrapping_add(bytes_at(0) + self.start as usize + offset);
@@ -179,7 +181,7 @@ impl Deref for SharedBytes {
     }
 }
 
-/// Returns the offset of `len` bytes in their block.
+/// Returns the offset at which the data starts in a block that holds `len` bytes.
 #[inline(always)]
 const fn bytes_at(len: usize) -> usize {
     size_of::<Header>() + if len < LONG { 0 } else { size_of::<usize>() }

@@ -9,7 +9,8 @@
 //! record:  | "index" or "alias" | name | version | the arguments of FT.CREATE after the name, or the alias' index |
 //! ```
 //!
-//! The other kinds are written as aliases whose names have a reserved prefix, so earlier releases store them and pass them on.
+//! Dictionaries and synonyms are encoded as aliases with a reserved name prefix, so that earlier releases, which do not
+//! know these kinds, still store and forward them.
 
 mod word_list;
 
@@ -36,7 +37,8 @@ pub fn is_of_stock(module: &str) -> bool {
 /// Maximum number of tombstones. A node that has missed more drops than this can resurrect the oldest dropped names.
 const DROPPED_MAX: usize = 1000;
 
-/// A node that has not joined a cluster yet uses lower versions, so its records lose against those of any cluster.
+/// The lowest record version used within a cluster. A node that has not joined one uses lower versions, so the
+/// cluster's records win when it joins.
 pub const FIRST_CLUSTER_VERSION: u64 = 1 << 32;
 
 /// The start of the reserved names. User aliases sort before it, and therefore before the other kinds encoded as
@@ -202,7 +204,7 @@ impl Catalog {
         self.records.remove_mut(name);
     }
 
-    /// Takes the records of `other` that are newer, and returns them.
+    /// Merges in the records of `other` that are new or win over the local ones, and returns those records.
     pub fn merge(&mut self, other: Catalog) -> Catalog {
         let mut taken = Catalog::default();
         for (name, record) in &other.records {

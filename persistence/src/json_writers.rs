@@ -13,7 +13,8 @@
 //! | Balas, in a data directory that uses a Redis dialect | Balas |
 //! | anything else | an unknown server, because Balas marks its own writes there |
 //!
-//! Balas 0.3 has no marks, and its first base can look exactly like a stock server's. [`Hints`] decide between the two.
+//! Balas 0.3 does not mark its writes, and its first base file can look exactly like one from Redis or Valkey.
+//! [`Hints`] help to tell them apart.
 
 use crate::aof::{AofReader, Record};
 use crate::rdb::{Dialect, Event, Fork, Reader};
@@ -31,7 +32,7 @@ pub const FINAL_SEAL: &str = "#balas-repl:";
 /// A position in an AOF: a file's index in load order, and an offset in that file.
 pub type AofPosition = (usize, u64);
 
-/// Evidence of who wrote a base, apart from its contents.
+/// Clues about which server wrote an AOF base file, other than the file's contents.
 #[derive(Clone, Copy, Debug)]
 pub struct Hints {
     /// The AOF was never rewritten.
@@ -53,7 +54,7 @@ pub struct BaseOrigin {
     may_be_balas: bool,
 }
 
-/// A base that consists of commands.
+/// The origin assumed for a base file that does not identify its writer, such as one in command format.
 impl Default for BaseOrigin {
     fn default() -> BaseOrigin {
         BaseOrigin { writer: JsonWriteOrigin::Unknown, needs_marks: true, may_be_balas: true }
@@ -83,7 +84,7 @@ impl BaseOrigin {
             return BaseOrigin::default();
         }
         let is_written_as_base = field("aof-base") == Some(b"1");
-        // Stock servers write no replication ID to a base.
+        // Redis and Valkey write no replication ID to a base file, so having one indicates Balas.
         let is_balas = has_sign
             || is_written_as_base && field("repl-id").is_some()
             || is_named(producer) && producer == Dialect::Redis72;

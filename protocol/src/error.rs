@@ -23,9 +23,9 @@ pub enum ErrorKind {
     SlotHeld,
 }
 
-/// An error reply without the `-` before it and the CRLF after it: an error code, a space and a text.
+/// An error reply: an error code, a space and a message, without the leading `-` and the trailing CRLF.
 ///
-/// If Redis has the same error, the text is equal byte for byte, because clients compare it.
+/// Errors that Redis also has must match its text byte for byte, because clients compare the text.
 #[derive(Clone, Eq)]
 pub struct ReplyError(Text);
 
@@ -100,7 +100,7 @@ impl ReplyError {
     pub const NEEDS_EXCLUSIVE: ReplyError =
         ReplyError::of(ErrorKind::NeedsExclusive, "ERR The command needs exclusive access");
 
-    /// Creates an error with a constant text.
+    /// Creates an error with a static message.
     pub const fn fixed(text: &'static str) -> ReplyError {
         ReplyError::of(ErrorKind::Refused, text)
     }
@@ -149,7 +149,7 @@ impl ReplyError {
     }
 
     pub fn unknown_command<'a>(name: &[u8], args: impl Iterator<Item = &'a [u8]>) -> ReplyError {
-        // Like Redis, quotes at most 128 bytes of the name, and arguments until their text has 128 bytes.
+        // Like Redis, quote at most 128 bytes of the name, and about 128 bytes of arguments in total.
         let quote = |bytes: &[u8], most: usize| bytes[..bytes.len().min(most)].to_vec();
         let mut quoted = Vec::new();
         for arg in args {
@@ -223,7 +223,7 @@ impl ReplyError {
         )
     }
 
-    /// Returns the code and the text, without the `-` before them.
+    /// Returns the error code and message, without the leading `-`.
     pub fn as_bytes(&self) -> &[u8] {
         match &self.0 {
             Text::Fixed(_, text) => text,

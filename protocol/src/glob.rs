@@ -90,8 +90,7 @@ fn match_byte(pattern: &[u8], byte: u8, any_case: bool) -> Option<usize> {
     fits.then_some(len)
 }
 
-/// Whether `byte` matches the class at the start of `class`, from which the `[` was removed. Also returns the
-/// length of the class.
+/// Returns whether `byte` matches a character class, and the length of that class. `class` starts just after the `[`.
 fn in_class(class: &[u8], byte: u8, fold: impl Fn(u8) -> u8) -> (bool, usize) {
     let negated = class.first() == Some(&b'^');
     let mut at = usize::from(negated);

@@ -12,7 +12,7 @@ pub enum JsonSemantics {
     Valkey,
 }
 
-/// The server that has logged a command.
+/// The kind of server that wrote a JSON command to the AOF or the replication stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum JsonWriteOrigin {
     /// Balas, whose unmarked commands have Redis semantics.
@@ -27,7 +27,7 @@ pub enum JsonWriteOrigin {
 }
 
 impl JsonWriteOrigin {
-    /// Returns the writer to assume for commands with known semantics.
+    /// Returns the origin to assume for commands with known semantics.
     pub fn with(rules: JsonSemantics) -> JsonWriteOrigin {
         if rules == JsonSemantics::Valkey { JsonWriteOrigin::Valkey } else { JsonWriteOrigin::Balas }
     }
@@ -85,7 +85,7 @@ pub fn is_safe_for(rules: JsonSemantics, name: &[u8]) -> bool {
 }
 
 impl SemanticsMark {
-    /// Returns the mark in the name of a command.
+    /// Decodes the mark from the letter case of a command name. Returns `None` if the name is unmarked.
     pub fn of(name: &[u8]) -> Option<SemanticsMark> {
         let both = |rules| [false, true].map(|is_portable| SemanticsMark { rules, is_portable });
         [JsonSemantics::Redis, JsonSemantics::Valkey]

@@ -8,8 +8,8 @@
 //!  D  ── R1 ──┄┄ R4 ┄┄▶                  D has restarted from an older file. R4 is provisional, so D is behind all three
 //! ```
 //!
-//! Every lineage begins with the empty dataset. So a master that has restarted without files is behind all others, and
-//! one whose keys were deleted is not.
+//! Every lineage begins with the empty dataset. This distinguishes two kinds of empty master: one that restarted
+//! without its files is behind all other nodes, while one whose keys were deleted by commands is not.
 
 use std::fmt;
 
@@ -20,7 +20,7 @@ pub const TERMS_MAX: usize = 12;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Term {
     pub replid: String,
-    /// The offset up to which the dataset has the writes of this term.
+    /// The replication offset that the dataset reached in this term.
     pub end: u64,
     /// Whether the term began with a restart, as opposed to a deliberate decision to abandon later writes. A
     /// provisional term does not make this dataset diverge from one that has those writes.
@@ -54,7 +54,7 @@ const BLANK: &str = "blank";
 /// provisional terms.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Lineage {
-    /// The oldest first.
+    /// The terms, oldest first.
     pub terms: Vec<Term>,
     /// Whether the dataset has keys or functions, excluding those written in provisional terms.
     pub has_keys: bool,

@@ -24,7 +24,7 @@ pub fn grace_period_ms(timeout_ms: i64) -> i64 {
 pub struct EndpointsDigest(u64);
 
 impl EndpointsDigest {
-    /// `from` is the end that has opened the connection.
+    /// Computes the digest. `from` is the end that opened the connection.
     pub fn new(from: SocketAddr, to: SocketAddr) -> EndpointsDigest {
         let text = |end: SocketAddr| format!("{} {} ", end.ip().to_canonical(), end.port());
         // FNV-1a. The digest must be stable across versions, which the standard library's hasher does not guarantee.
@@ -47,7 +47,7 @@ impl EndpointsDigest {
 pub enum CloseKind {
     /// An orderly close, with a FIN.
     Closed,
-    /// With a reset, a timeout or another error.
+    /// A reset, a timeout or another error.
     Broken,
 }
 

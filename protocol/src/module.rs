@@ -18,7 +18,7 @@ struct ModuleInfo {
     version: i64,
     /// A command whose presence shows that a server can load this module's data in the format that Balas writes.
     witness: &'static str,
-    /// The names of its libraries in the distributions of Redis and Valkey, without `lib` and the extension.
+    /// The module's shared library names in Redis and Valkey, without the `lib` prefix and the extension.
     libraries: &'static [&'static str],
 }
 

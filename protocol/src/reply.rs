@@ -22,7 +22,7 @@ pub enum Resp {
 }
 
 impl Resp {
-    /// Returns the version as HELLO writes it.
+    /// Returns the version number that HELLO reports.
     pub fn number(self) -> i64 {
         match self {
             Resp::V2 => 2,
@@ -153,7 +153,7 @@ impl<'b> Reply<'b> {
         self.number_line(b':', n);
     }
 
-    /// Begins a bulk string. The caller sends the string and the line break after it.
+    /// Writes the header of a bulk string. The caller then sends the contents and the trailing CRLF.
     pub fn bulk_head(&mut self, len: usize) {
         self.number_line(b'$', len as i64);
     }

@@ -14,7 +14,7 @@ const LINE_MAX: usize = 64 * 1024;
 const UNAUTHENTICATED_ARGS_MAX: i64 = 10;
 /// The maximum length of an argument before the client has authenticated, in bytes.
 const UNAUTHENTICATED_BULK_MAX: i64 = 16_384;
-/// The maximum number of ranges that are allocated before the arguments have arrived.
+/// The maximum number of argument ranges to preallocate, based on the count that the client declares.
 const ARGS_RESERVED_MAX: usize = 1024;
 
 /// The limits for a command.
@@ -81,7 +81,7 @@ impl RequestParser {
         self.at
     }
 
-    /// Returns the total length of the parsed arguments, without large arguments.
+    /// Returns the total length of the parsed arguments, excluding those read into separate buffers.
     pub fn argument_bytes(&self) -> usize {
         self.ranges.iter().map(|&(start, end)| end.saturating_sub(start) as usize).sum()
     }

@@ -6,7 +6,7 @@ pub enum RestartWait {
     Sentinels,
     /// Under Sentinel: the node's replicas, one of which may have been promoted.
     Successor,
-    /// Other nodes of its shard, which may have writes that it has lost.
+    /// The other nodes in the shard, which may have writes that this node lost in the restart.
     Replicas,
     LoadingNode,
     FormerMaster,

@@ -102,7 +102,7 @@ fn may_have_tag(key: &[u8]) -> bool {
 fn contains_brace(bytes: [u8; 8]) -> bool {
     const ONES: u64 = u64::MAX / 0xff;
     const BRACES: u64 = ONES * b'{' as u64;
-    // Subtracting 1 from each byte sets a highest bit that was 0 only if one of the bytes is zero.
+    // The XOR turns each `{` into a zero byte, which the standard "has zero byte" bit trick then detects.
     let zero_if_brace = u64::from_ne_bytes(bytes) ^ BRACES;
     zero_if_brace.wrapping_sub(ONES) & !zero_if_brace & (ONES << 7) != 0
 }

@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 /// The length of a slot bitmap in bytes. Slot `n` is bit `n % 8` of byte `n / 8`.
 pub const SLOT_BITMAP_LEN: usize = SLOT_COUNT / 8;
 
-/// The slot bitmap in messages.
+/// A slot bitmap, as sent in cluster bus messages.
 pub type SlotBitmap = [u8; SLOT_BITMAP_LEN];
 
 static NO_SLOTS: SlotBitmap = [0; SLOT_BITMAP_LEN];
@@ -24,7 +24,7 @@ pub fn bitmap_slots(bits: &SlotBitmap) -> impl Iterator<Item = Slot> + '_ {
     bitmap_without(bits, &NO_SLOTS)
 }
 
-/// Returns the slots in a bitmap that are not in the other one, in ascending order.
+/// Returns the slots that are in `bits` but not in `other`, in ascending order.
 #[inline]
 pub fn bitmap_without<'a>(bits: &'a SlotBitmap, other: &'a SlotBitmap) -> impl Iterator<Item = Slot> + 'a {
     let differences = words(bits).zip(words(other)).map(|(word, other)| word & !other);

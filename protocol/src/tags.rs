@@ -21,7 +21,7 @@ static TAGS: LazyLock<Vec<Tag>> = LazyLock::new(|| {
     tags
 });
 
-/// Returns the tag with this number among those of `len` characters.
+/// Encodes `number` as a tag of `len` characters, using `ALPHABET` as the digits.
 fn spell(mut number: usize, len: usize) -> Tag {
     let mut tag = [b'}'; 3];
     for character in tag[..len].iter_mut().rev() {

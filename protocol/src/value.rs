@@ -4,7 +4,7 @@
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Value {
     Status(Vec<u8>),
-    /// The text without `-`.
+    /// The error text, without the leading `-`.
     Error(Vec<u8>),
     Integer(i64),
     Bulk(Vec<u8>),
@@ -14,11 +14,11 @@ pub enum Value {
     /// Alternating keys and values.
     Map(Vec<Value>),
     Push(Vec<Value>),
-    /// The number as the server has written it.
+    /// The number as unparsed text.
     Double(Vec<u8>),
     BigNumber(Vec<u8>),
     Boolean(bool),
-    /// The text without its format, such as `txt:`.
+    /// The text, without the format prefix such as `txt:`.
     Verbatim(Vec<u8>),
 }
 

@@ -35,7 +35,7 @@ pub struct Hit {
     pub(crate) sort_value: SortValue<Vec<u8>>,
     /// One distance per vector clause in the query. `None` if the hit is outside that VECTOR_RANGE.
     pub(crate) distances: Vec<Option<f64>>,
-    /// Names and values. JSON's null is `None`.
+    /// The names and values of the fields to return. A JSON null value is `None`.
     pub(crate) fields: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     pub(crate) payload: Option<Vec<u8>>,
     /// EXPLAINSCORE: a line about the document, and one for each part of the query.
@@ -80,7 +80,7 @@ pub(crate) struct Rank<'a> {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Order {
-    /// The highest score first, then the nearest.
+    /// The highest score first. Ties are broken by the smallest vector distance.
     Score,
     Distance,
     Ascending,

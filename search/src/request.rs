@@ -172,7 +172,7 @@ impl Request {
         self.timeout_ms
     }
 
-    /// Whether the reply has values of the keys, so that each hit needs [`Request::load`].
+    /// Whether the reply includes document fields or payloads. If so, each hit needs [`Request::load`].
     pub fn wants_content(&self) -> bool {
         self.with_payloads
             || self.content.as_ref().is_some_and(|content| content.has_all || !content.stored.is_empty())

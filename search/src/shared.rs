@@ -6,7 +6,8 @@ use triomphe::{Arc, ThinArc};
 
 static TRANSIENT_BYTES: AtomicUsize = AtomicUsize::new(0);
 
-/// Returns the memory of all running analyses and merges, and of the replaced blocks that searches still read.
+/// Returns the number of bytes in temporary use: by document analysis, by segment merges, and by replaced values that
+/// searches still read through their snapshots.
 #[inline]
 pub fn transient_bytes() -> usize {
     TRANSIENT_BYTES.load(Relaxed)

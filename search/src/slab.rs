@@ -38,7 +38,7 @@ impl<T> Page<T> {
 }
 
 impl<T: Clone + Default> Page<T> {
-    /// Copies the items first if a clone shares them.
+    /// Returns the items for modification, first copying them if a clone shares them.
     fn edit(&mut self, item_bytes: usize) -> &mut [T] {
         if !self.items.is_unique() {
             self.items.header.set(self.items.slice.len() * item_bytes);

@@ -22,12 +22,12 @@ pub struct Stats {
     /// The number of (document, value) pairs, where a value is a word, tag or number.
     pub records: u64,
     pub document_bytes: u64,
-    /// The memory for words, tags and numbers.
+    /// The size of the indexes of words, tags and numbers.
     pub inverted_bytes: u64,
     pub vector_bytes: u64,
     /// How often a document was rejected because a field had an invalid value.
     pub failures: u64,
-    /// The reason and the key.
+    /// The error message and key of the most recently rejected document.
     pub last_failure: Option<(Vec<u8>, Vec<u8>)>,
 }
 

@@ -177,7 +177,8 @@ impl SpellCheck {
         Ok(counts)
     }
 
-    /// Appends the reply. `included` and `is_excluded` have the terms of the dictionaries.
+    /// Appends the reply. `included` lists the terms in the INCLUDE dictionaries, and `is_excluded` tests whether a
+    /// term is in an EXCLUDE dictionary.
     pub fn reply(
         &self,
         shards: Vec<TermCounts>,

@@ -32,8 +32,8 @@ impl Machine {
         (!ip.is_empty() && address.bus_port != 0).then_some(address)
     }
 
-    /// Updates the address of a node from a message. Ignores messages on the link that this node has opened, because
-    /// their address is already known.
+    /// Updates a node's address from its message. Ignores messages on the outgoing link to that node, because they show
+    /// that the known address works.
     pub(super) fn update_address(
         &mut self,
         cx: &mut Cx<'_>,

@@ -30,8 +30,8 @@ impl Machine {
         }
     }
 
-    /// Returns the time after which a lease request must be sent to clear the doubt about a node. Returns `None` if the
-    /// node is not in doubt, or its links are not restored yet.
+    /// Returns when the links to an in-doubt node were restored. Only a lease request sent after that time can clear
+    /// the doubt. Returns `None` if the node is not in doubt, or its links are not restored yet.
     pub(super) fn can_clear_doubt_after_ms(&self, idx: NodeIdx) -> Option<i64> {
         let node = &self.nodes[idx];
         let answered_ms = |link: Option<LinkId>| self.links.get(link?)?.answered_ms;

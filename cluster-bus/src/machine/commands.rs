@@ -55,7 +55,7 @@ impl Machine {
     pub(super) fn process_forgotten(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, id: &NodeId, ttl_s: u64) {
         let Some(idx) = self.nodes.find(id) else { return };
         let mine = idx == self.me || (self.me().is_replica() && self.me().master == Some(idx));
-        // The sender's message is still being processed, so it must stay known.
+        // Never delete the sender, because its message is still being processed.
         if mine || idx == sender {
             return;
         }
@@ -94,7 +94,7 @@ impl Machine {
             return;
         }
         let start = cx.out.len();
-        // CLUSTER ADDSLOTS accepts slots on a replica, too.
+        // A replica can own slots, because CLUSTER ADDSLOTS also works on replicas.
         for slot in self.me().slots.iter().collect::<Vec<_>>() {
             self.unassign(slot);
         }

@@ -53,7 +53,8 @@ pub struct Config {
     pub blacklist_ttl_ms: i64,
     /// `cluster-manual-failover-timeout`. The master pauses writes for at most twice as long.
     pub manual_failover_timeout_ms: i64,
-    /// As in Valkey, a replica shows the open slots of its master as its own, and redirects reads like its master.
+    /// If set, a replica shows its master's migrating and importing slots as its own, and redirects reads like its
+    /// master, as in Valkey.
     pub shows_open_slots_of_master: bool,
     /// `cluster-seeds`.
     pub seeds: Vec<Seed>,
@@ -119,12 +120,13 @@ impl Config {
         (self.node_timeout_ms / 10).clamp(100, 1100)
     }
 
-    /// The amount by which the longest promise exceeds the node timeout.
+    /// The amount by which `promise_ms` exceeds the node timeout.
     pub(crate) fn promise_margin_ms(&self) -> i64 {
         self.lease_interval_ms() + LEASE_MARGIN_MS
     }
 
-    /// The duration of the longest promise that this node makes or uses.
+    /// The maximum time for which a voter, after granting a master a lease, promises not to vote for that master's
+    /// replicas. Applies to the leases that this node grants and to those that it receives.
     pub(crate) fn promise_ms(&self) -> i64 {
         if !self.grants_leases() {
             return 0;

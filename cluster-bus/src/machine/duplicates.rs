@@ -25,7 +25,7 @@ const CHALLENGES_MAX: usize = 64;
 pub(super) struct DuplicateIdCheck {
     /// The run ID of the other process.
     run: u64,
-    /// The link to the known process. The challenge is answered when the link's PONG count reaches `pongs`.
+    /// The link to the known process. That process has answered once the link's PONG count reaches `pongs`.
     link: LinkId,
     pongs: u32,
     sent_ms: i64,
@@ -69,7 +69,7 @@ impl Machine {
         must_wait
     }
 
-    /// Pings a node's known process, once per competing run ID. Returns the index of the challenge.
+    /// Pings a node's known process, once per competing run ID. Returns the index of the check in `challenges`.
     fn challenge(&mut self, cx: &mut Cx<'_>, idx: NodeIdx, link: LinkId, run: u64) -> usize {
         self.challenges.retain(|challenge| self.links.get(challenge.link).is_some());
         if let Some(at) = self.challenges.iter().position(|other| (other.link, other.run) == (link, run)) {

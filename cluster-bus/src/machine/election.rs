@@ -9,7 +9,10 @@
 //!               └───4 × node-timeout── expired
 //! ```
 //!
-//! If the cause disappears, the candidate withdraws and notifies the voters.
+//! If the cause disappears, the candidate withdraws and notifies the *voters*, which are the masters with slots.
+//!
+//! In a synchronous shard, the candidates are *in-sync members*: replicas that hold every acknowledged write. A voter
+//! keeps a *pledge*, a non-expiring record of its vote for such a candidate.
 
 use super::node::{Node, NodeIdx};
 use super::reelection::ReelectionReason;
@@ -28,17 +31,19 @@ const RESTART_DELAY_MS: i64 = 300;
 const RANK_DELAY_MS: i64 = 1000;
 /// The delay for each replica of the same master that has the same offset and a smaller ID.
 const TIE_DELAY_MS: i64 = 250;
-/// The delay for each other absent master with a smaller ID, so that their replicas use different epochs.
+/// The delay for each other failed or exited master with a smaller ID, so that elections in different shards use
+/// different epochs.
 const SHARD_DELAY_MS: i64 = 50;
 /// The base delay between vote requests. It doubles every second attempt, and is multiplied by a random factor of 1 to
 /// 3.
 const RETRY_DELAY_MS: i64 = 100;
 /// How long the master's FAIL flag may take to reach the voters.
 const FAIL_SPREADS_MS: i64 = 1000;
-/// The tolerance for comparing timestamps from gossip and from a node's record file, which have one-second resolution.
+/// The tolerance for comparing timestamps from gossip with those saved before a restart. They have one-second
+/// resolution.
 const TIMES_DIFFER_MS: i64 = 2000;
-/// How long an in-sync member waits after its election expires, so that its master can drop it from the set. It also
-/// waits this long for a competing candidate.
+/// How long an in-sync member waits after its election expires, which gives the master time to remove the member from
+/// the in-sync set. A member also waits this long for a competing candidate.
 const MEMBER_PAUSE_MS: i64 = 500;
 /// The minimum interval between log lines that give the same reason for not failing over.
 const RELOG_MS: i64 = 10_000;
@@ -52,7 +57,7 @@ pub(super) enum ElectionCause {
     Ended {
         at_ms: i64,
     },
-    /// This replica is an [in-sync member](super::in_sync), and its master has stopped sending beats.
+    /// This replica is an [in-sync member](super::in_sync), and its master has stopped responding.
     Silent,
     /// This node is a master that needs re-election, because voters hold pledges for a candidate that has disappeared.
     Opposed(ReelectionReason),
@@ -76,7 +81,7 @@ pub(crate) struct Election {
     logged_ms: i64,
 }
 
-/// The states in the diagram of this module.
+/// The phase of an election. See the diagram in the module documentation.
 #[derive(Default)]
 enum Phase {
     #[default]
@@ -149,8 +154,8 @@ impl Election {
         }
     }
 
-    /// Reschedules an in-sync member's next vote request. Voters that do not support in-sync sets vote only after its
-    /// master is flagged FAIL.
+    /// Reschedules an in-sync member's next vote request. Called when the master is flagged FAIL, because voters that
+    /// do not support in-sync sets refuse all earlier requests.
     pub(super) fn repeat_at(&mut self, at_ms: i64) {
         if let Phase::Asking { repeat_ms: Some(repeat_ms), .. } = &mut self.phase {
             *repeat_ms = at_ms;
@@ -331,8 +336,8 @@ impl Machine {
         let age_ms = match (self.replication.master_link, self.replication.provenance) {
             (MasterLink::Up { last_interaction_ms: at_ms } | MasterLink::Down { since_ms: at_ms }, _)
             | (MasterLink::Never, DatasetOrigin::Replica { until_ms: at_ms }) => now_ms - at_ms,
-            // A former master is eligible if its successor failed before Redis would even have failed over. Failure
-            // detection can take an extra half of the node timeout.
+            // A former master is eligible if its successor failed so soon that Redis would not yet have replaced the
+            // former master. In Redis, failure detection can take one and a half node timeouts.
             (MasterLink::Never, DatasetOrigin::Master { until_ms }) => {
                 let served_ms = self.nodes[master].reported_alive_ms.unwrap_or(now_ms) - until_ms;
                 return served_ms
@@ -347,7 +352,7 @@ impl Machine {
     }
 
     /// Whether a different node replies at the address of `master`, which suggests that the master has lost its files.
-    /// Also checks any predecessor that would still be the master without a fast failover.
+    /// The same check applies to an earlier master of the shard that was replaced only because of a fast failover.
     fn has_lost_master_for_good(&self, master: NodeIdx) -> bool {
         let successor = &self.nodes[master];
         let was_replaced_early = |node: &Node| {
@@ -355,7 +360,8 @@ impl Machine {
             node.is_master()
                 && node.shard == successor.shard
                 && times.is_some_and(|(from_ms, to_ms)| (0..self.config.node_timeout_ms).contains(&(to_ms - from_ms)))
-                // After a restart, Redis reports the same timestamp for all unreachable nodes.
+                // The times are reliable only if the other voters run Balas: after a restart, Redis reports the same
+                // timestamp for all unreachable nodes.
                 && self.nodes.iter().all(|(idx, other)| idx == master || !other.is_voter() || other.abilities.is_balas)
         };
         self.nodes
@@ -438,7 +444,7 @@ impl Machine {
 
     fn request_votes(&mut self, cx: &mut Cx<'_>, master: NodeIdx) {
         if self.transfers.has_prepared() && !self.election.is_candidate() {
-            // The master may have used the next epoch to claim imported slots.
+            // Skip one epoch, because the master may have used it to claim imported slots.
             self.current_epoch = self.current_epoch.next();
         }
         self.current_epoch = self.current_epoch.next();

@@ -26,8 +26,8 @@ impl Machine {
         true
     }
 
-    /// Returns the members of this master's synchronous shard that may not know the greatest epoch. If the master
-    /// bumped its epoch now, it could exceed the epoch in which one of them is elected.
+    /// Returns this master's synchronous replicas that may not know the greatest epoch. If the master bumped its epoch
+    /// now, the new epoch could exceed the one in which such a replica is elected.
     pub(super) fn members_behind(&self) -> impl Iterator<Item = NodeIdx> {
         let (awaited, epoch) =
             (self.commit_rule().into_iter().flat_map(|rule| &rule.awaited), self.max_epoch());

@@ -188,7 +188,8 @@ pub enum Action {
     },
     /// Stop replicating and accept writes.
     BecomeMaster,
-    /// Like [`Action::BecomeMaster`], but the dataset is as old as nodes.conf: a replica with more data may take over.
+    /// Like [`Action::BecomeMaster`], but the dataset may be as outdated as nodes.conf, so a replica with more data may
+    /// take over.
     ResumeAsMaster,
     /// Delete all keys, because CLUSTER RESET was called on a replica.
     FlushData,
@@ -201,8 +202,8 @@ pub enum Action {
     /// Delete the keys in these slots, which this node no longer owns.
     DeleteSlotKeys {
         slots: Vec<Slot>,
-        /// The deletion was deferred until this node was confirmed as a master. The server then keeps the files that it
-        /// loaded, even if clients have written since.
+        /// The deletion was deferred until this node was confirmed as a master. In that case, the server preserves the
+        /// data files that it loaded at startup, even if clients have written since.
         was_postponed: bool,
     },
     /// Get the new [`RoutingTable`](crate::RoutingTable) with [`Machine::routing`](super::Machine::routing).
@@ -222,7 +223,7 @@ pub enum Action {
         link: LinkId,
         frame: Arc<[u8]>,
     },
-    /// Close the link, without an event.
+    /// Close the link. The caller reports no event for this.
     ///
     /// **Invariant:** the caller always closes a link with a TCP reset, whatever the reason. Other nodes interpret
     /// [`Event::LinkClosed`] as the exit of this process.
@@ -245,7 +246,7 @@ impl Action {
     /// The phase of messages and log lines.
     pub(crate) const LAST_PHASE: u8 = 5;
 
-    /// The actions of one call are sorted by this number.
+    /// Returns the sort key that orders the actions of one call.
     pub(crate) fn phase(&self) -> u8 {
         match self {
             Action::SaveConfig { .. } => 0,

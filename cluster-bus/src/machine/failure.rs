@@ -20,8 +20,8 @@ impl Machine {
         self.state.size / 2 + 1
     }
 
-    /// Whether a node's failure reports count toward the FAIL quorum. Only voters count, or all masters if none has
-    /// slots.
+    /// Whether a node's failure reports count toward the FAIL quorum. Only masters with slots count, or all masters if
+    /// none has slots.
     pub(super) fn reports_failures(&self, idx: NodeIdx) -> bool {
         self.nodes[idx].is_voter() || (self.state.size == 0 && self.nodes[idx].is_master())
     }
@@ -127,8 +127,9 @@ impl Machine {
         self.todo.save_and_update();
     }
 
-    /// Flags an unresponsive node as PFAIL. For a master with replicas, this is deferred until this node's promise not
-    /// to replace it expires, because the FAIL flag stops all shards until the election is over.
+    /// Flags an unresponsive node as PFAIL. For a master with replicas, this is deferred while this node has promised
+    /// not to vote for those replicas. An earlier FAIL flag would only lengthen the outage, because it stops all shards
+    /// until the election is over.
     pub(super) fn mark_pfail(&mut self, cx: &mut Cx<'_>, idx: NodeIdx) {
         let delays_election =
             !self.nodes[idx].replicas.is_empty() && self.obligations.has_promised(cx.steady_ms, idx);

@@ -1,6 +1,7 @@
 //! Keys in slots that a master does not own when it starts or is promoted.
 //!
-//! They are usually stale. But this node's view can be outdated too: it may own the slot, or have missed the start of an import.
+//! Such keys are usually stale. However, this node's view of the cluster can also be outdated: the node may actually
+//! own the slot, or have missed the start of an import.
 //!
 //! **Invariant:** a slot counts as [lost](super::lost_slots) only after a reply in which its owner claims it, and does not
 //! report a migration to this shard.
@@ -13,8 +14,8 @@ use protocol::slot_set::SlotSet;
 use std::collections::BTreeSet;
 
 impl Machine {
-    /// Handles the keys that a master has loaded at startup. It takes their slots if they have no owner. Returns the slots
-    /// whose keys will be deleted if their owners confirm.
+    /// Checks the slots of the keys that this master loaded at startup, and claims any that have no owner. Returns the
+    /// slots whose keys will be deleted once other masters confirm that they own them.
     pub fn account_for_keys(&mut self, cx: &mut Cx<'_>, slots_with_keys: &[Slot]) -> Vec<Slot> {
         let start = cx.out.len();
         for &slot in slots_with_keys {
@@ -29,7 +30,7 @@ impl Machine {
         foreign
     }
 
-    /// Like [`Machine::account_for_keys`], after a promotion. It takes no slots.
+    /// Like [`Machine::account_for_keys`], but runs after a promotion and does not claim unowned slots.
     pub fn account_for_inherited_keys(&mut self, cx: &mut Cx<'_>, slots_with_keys: &[Slot]) -> Vec<Slot> {
         // Redis does not tell its replicas which slots it imports, so these keys may be the only copy.
         if self
@@ -41,7 +42,8 @@ impl Machine {
         self.ask_owners(cx, slots_with_keys)
     }
 
-    /// Whether this is a master that neither owns the slot, nor moves it, nor is about to delete its keys.
+    /// Whether this is a master that should have no keys in `slot`: the slot is not owned by it, being migrated, or
+    /// awaiting key deletion.
     fn expects_no_keys(&self, slot: Slot) -> bool {
         self.me().is_master()
             && self.slots.owner(slot) != Some(self.me)
@@ -50,7 +52,7 @@ impl Machine {
             && !self.lost.slots.contains(slot)
     }
 
-    /// Pings the owners of the slots in which this node expects no keys. Returns those slots.
+    /// Finds the slots that have keys but should have none, and pings their owners. Returns those slots.
     fn ask_owners(&mut self, cx: &mut Cx<'_>, slots_with_keys: &[Slot]) -> Vec<Slot> {
         let foreign =
             Vec::from_iter(slots_with_keys.iter().copied().filter(|slot| self.expects_no_keys(*slot)));
@@ -66,7 +68,8 @@ impl Machine {
         foreign
     }
 
-    /// Decides on the unconfirmed slots that the sender of a reply owns. Requires: its slot claims were processed.
+    /// Resolves the unconfirmed slots that `sender` owns: marks each as importing if `sender` is migrating it, and as
+    /// lost otherwise. Requires: the slot claims in the sender's reply have been processed.
     pub(super) fn confirm_foreign_slots(&mut self, sender: NodeIdx, extensions: &[Extension<'_>]) {
         if self.lost.unconfirmed.is_empty() {
             return;

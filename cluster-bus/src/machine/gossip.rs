@@ -135,8 +135,8 @@ impl Machine {
         if flags.any(NodeFlags::FAIL) {
             node.fail_ms = cx.now_ms;
         }
-        // A failing node may never report its capabilities. Assuming support is safe, because until then it takes no
-        // part in this node's elections.
+        // A failing node may never report its capabilities, so assume that it supports re-election. This is safe,
+        // because it cannot vote for this node without also reporting them.
         node.abilities.knows_reelection = flags.any(NodeFlags::FAILING);
         log(cx, LogLevel::Debug, format!("Learned of node {} at {}", entry.node, address.ip));
         self.nodes.add(node);

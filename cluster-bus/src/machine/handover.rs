@@ -24,7 +24,7 @@ const AWAIT_LINKS_MS: i64 = 500;
 /// The progress of a handover during shutdown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HandoverProgress {
-    /// No replica has reached the offset yet, or a link is still missing.
+    /// No replica has caught up with the master yet, or a bus link is not connected yet.
     Waiting,
     /// A replica is taking over. This is limited by the manual failover timeout, five seconds by default.
     Running,
@@ -94,7 +94,7 @@ impl Machine {
 
     /// Asks this master's replicas to take over. Call repeatedly until the result is `Done` or `Impossible`.
     ///
-    /// Requires: [`set_leaving`](Machine::set_leaving), and writes are paused at `repl_offset`.
+    /// Requires: [`set_leaving`](Machine::set_leaving) has been called, and writes are paused at `repl_offset`.
     pub fn hand_over(&mut self, cx: &mut Cx<'_>, repl_offset: u64) -> HandoverProgress {
         if !self.me().is_voter() && !self.slots.has_open() {
             return HandoverProgress::Done;

@@ -68,8 +68,8 @@ impl Machine {
         self.process_extensions(cx, sender, extensions);
     }
 
-    /// Whether a message is older than the sender's configuration epoch. There are two connections between two nodes, so
-    /// an old message can arrive after newer ones.
+    /// Whether a message was sent before the sender took its current configuration epoch. Each pair of nodes has two
+    /// connections, so an old message can arrive after newer ones.
     fn is_from_before_election(&self, sender: NodeIdx, header: &Header<'_>) -> bool {
         let node = &self.nodes[sender];
         // A message from a candidate already carries the election's epoch, but still names the master that it later
@@ -222,7 +222,8 @@ impl Machine {
 
     fn process_role(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
         let Some(master) = header.master else {
-            // A promoted replica would claim its master's slots. A Balas replica that is reset takes a new shard ID.
+            // A replica that becomes a master without claiming slots was reset, not promoted. Only Redis and Valkey
+            // nodes need this check, because a Balas replica takes a new shard ID when it is reset.
             let was_reset = header.balas.is_none()
                 && self.nodes[sender].master.is_some_and(|master| self.nodes[master].is_voter())
                 && bitmap_len(header.slots) == 0;

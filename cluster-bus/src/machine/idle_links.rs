@@ -9,8 +9,8 @@ use super::{Action, Cx, LinkId, Machine};
 use crate::wire::{Header, Heartbeat};
 use std::ops::RangeInclusive;
 
-/// Cluster sizes that use idle links. Failover needs three masters. Above 16, a quorum is likely without the extra
-/// connections.
+/// The numbers of masters for which idle links are used. Failover needs at least three. Above 16, a quorum is likely to
+/// see a FIN even without the extra connections.
 const MASTERS: RangeInclusive<usize> = 3..=16;
 
 impl Machine {

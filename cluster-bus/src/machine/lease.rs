@@ -98,7 +98,8 @@ impl Machine {
         !self.needs_lease() || self.has_grants_after(since_ms, |node| !node.abilities.grants_leases)
     }
 
-    /// Whether a quorum has granted this master a lease that it requested after this time. Exempt voters count without a grant.
+    /// Whether a quorum has granted lease requests sent after `since_ms`. Voters that match `is_exempt` count as having
+    /// granted one.
     pub(super) fn has_grants_after(&self, since_ms: i64, is_exempt: impl Fn(&Node) -> bool) -> bool {
         let has_granted = |(idx, node): &(NodeIdx, &Node)| {
             node.is_voter() && (*idx == self.me || is_exempt(node) || node.lease.granted_ms > Some(since_ms))
@@ -193,13 +194,13 @@ impl Machine {
         let unanswered_ms = lease.unanswered_ms.unwrap_or(cx.steady_ms);
         let is_overdue = cx.steady_ms - unanswered_ms >= self.config.node_timeout_ms / BOTH_LINKS_AFTER;
         let interval_ms = self.lease_interval_ms();
-        // The requests are spread over the interval, so that the promises of a majority are never all new or all old.
+        // Stagger the requests across the interval, so that the voters' promises do not all expire at the same time.
         let due_ms = cx.steady_ms + interval_ms
             - (cx.steady_ms + i64::from(idx.0) * STAGGER_MS).rem_euclid(interval_ms);
         let limit_ms = u32::try_from(self.config.promise_ms()).unwrap_or(0);
         for link in self.answered_links(idx).take(if is_urgent || is_overdue { 2 } else { 1 }) {
-            // A request has no sender ID, and the voter may not have known this node at the last heartbeat. Identify
-            // the link first.
+            // A lease request has no sender ID, and the voter may not have known this node at the last heartbeat. Send
+            // a PONG first, so that the voter can associate the link with this node.
             if is_urgent && lease.supported_until_ms.is_none() && !link.is_incoming() {
                 self.send_heartbeat(cx, link, Heartbeat::Pong);
             }
@@ -265,7 +266,7 @@ impl Machine {
         lease.supported_until_ms = lease.supported_until_ms.max(Some(until_ms));
         let due_ms = sent_ms.saturating_add(promise_ms / REQUESTS_PER_PROMISE);
         lease.request_due_ms = lease.request_due_ms.min(Some(due_ms));
-        // If the lease is far from its end, the next tick is soon enough.
+        // Recompute the lease now only if it expires soon. Otherwise, the next tick does it.
         self.todo.lease |= self.writes_until_ms <= cx.steady_ms + self.config.node_timeout_ms / 2;
         self.todo.update_state |= !self.state.ok;
     }

@@ -29,7 +29,8 @@ pub(crate) struct Link {
     pub answered_ms: Option<i64>,
     /// When the last message arrived.
     pub received_ms: i64,
-    /// A lease request or an offset has arrived, which implies that the peer knows whether the link is direct.
+    /// A master's lease request or offset announcement has arrived on this link, which implies that the peer knows
+    /// whether the link is direct.
     pub is_used_by_master: bool,
     pub is_retired: bool,
     /// The number of pings without a reply.
@@ -174,7 +175,7 @@ impl Machine {
         self.link_to(idx).or(self.nodes[idx].inbound)
     }
 
-    /// Returns the other link to the same process.
+    /// Returns the link in the opposite direction, if it connects to the same peer process as `link`.
     pub(super) fn twin_of(&self, link: LinkId) -> Option<LinkId> {
         let entry = self.links.get(link)?;
         let has_same_run =

@@ -12,7 +12,8 @@ use super::{Action, Cx, Machine};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 
-/// How long a master without a new lease waits for further claims before it deletes the keys. Redis masters grant no leases.
+/// How long a master waits for further slot claims before deleting the keys, if no new lease confirms its role. This
+/// fallback is needed because Redis masters grant no leases.
 const CLAIMS_MS: i64 = 2000;
 
 /// The slots that this master has lost, and whose keys it still has.
@@ -47,7 +48,7 @@ impl Machine {
         }
         self.lost.slots.extend(slots);
         self.lost.restart_wait(cx.steady_ms);
-        // Each node that knows another owner of the remaining slots answers with an UPDATE.
+        // Announce the remaining slots. Any node that knows of a newer owner responds with an UPDATE.
         self.broadcast_pong(cx, PongRecipients::Everybody);
     }
 
@@ -69,7 +70,7 @@ impl Machine {
         }
         let lost = std::mem::take(&mut self.lost.slots);
         let master = self.my_shard_master();
-        // An atomic import deletes old keys itself.
+        // Skip slots that are being imported atomically, because the import deletes their old keys.
         let is_foreign = |slot: &Slot| {
             self.slots.owner(*slot) != master
                 && self.transfers.of_slot(*slot).is_none_or(|transfer| transfer.stage.is_source_side())

@@ -24,9 +24,9 @@ use crate::wire::{Header, Heartbeat};
 pub enum FailoverMode {
     /// No option: the master pauses writes, so no write is lost.
     Graceful,
-    /// FORCE: without the master. The other masters vote.
+    /// FORCE: holds an election without coordinating with the master.
     Force,
-    /// TAKEOVER: without votes.
+    /// TAKEOVER: promotes the replica without an election.
     Takeover,
 }
 
@@ -45,7 +45,7 @@ pub(crate) struct ManualFailover {
     is_rescue: bool,
     /// On the replica: the offset that it must process before the election.
     master_offset: Option<u64>,
-    /// On the replica: the stamp of its in-sync set when it received `master_offset`.
+    /// On the replica: the version of the shard's in-sync set when `master_offset` arrived.
     stamp: Option<SetStamp>,
     /// On the replica: the election can start.
     can_start: bool,
@@ -126,7 +126,8 @@ impl Machine {
         self.manual.ends_ms = Some(cx.now_ms + self.config.manual_failover_timeout_ms);
         // An earlier election must not delay this one.
         self.election.forget();
-        // A node that has just met this replica may not know its master yet, and would ignore its vote request.
+        // Announce this replica's role first. A node that has just met it may not know its master yet, and would ignore
+        // its vote request.
         self.broadcast_pong(cx, PongRecipients::Everybody);
     }
 

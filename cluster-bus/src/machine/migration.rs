@@ -1,4 +1,4 @@
-//! Replica migration: moves a spare replica to an orphaned master, which has none.
+//! Replica migration: moves a spare replica to an orphaned master (one without working replicas).
 
 use super::node::{Node, NodeIdx};
 use super::{Cx, Machine, MasterLink, notice};

@@ -124,7 +124,7 @@ pub struct Machine {
     in_sync: InSyncState,
     /// This replica's master is in the same shard as its previous master.
     follows_successor: bool,
-    /// Since when the master of another shard has had this master's shard ID, by the steady clock.
+    /// When this master noticed that another shard's master has the same shard ID, in monotonic time.
     shard_shared_since_ms: Option<i64>,
     replication: ReplicationStatus,
     /// The master and its address in the last [`Action::ReplicateFrom`].
@@ -159,7 +159,7 @@ struct DeferredTasks {
     routing: bool,
     /// This master's lease expiry must be recomputed.
     lease: bool,
-    /// The open slots or the replicas of this master have changed.
+    /// This master's migrating or importing slots, or its replicas, have changed.
     open_slots: bool,
 }
 
@@ -294,7 +294,7 @@ impl Machine {
             self.state.is_restarted_master && facts.may_lack_data && !facts.is_starting;
         let before = std::mem::replace(&mut self.replication, facts);
         if self.manual.writes_paused() {
-            // The caller may have read the offset before the last write.
+            // Never lower the offset while writes are paused: the caller may have read its value before the last write.
             self.replication.repl_offset = facts.repl_offset.max(before.repl_offset);
         }
         if self.me().is_replica() && facts.provenance == DatasetOrigin::Foreign {

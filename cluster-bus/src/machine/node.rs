@@ -63,7 +63,8 @@ impl Capabilities {
 pub(crate) struct Node {
     pub id: NodeId,
     pub shard: ShardId,
-    /// A local label for masters that have replaced one another. A node inherits it from the master that it replicates or replaces.
+    /// Identifies a chain of masters that have replaced one another. A node inherits the value from the master that it
+    /// replicates or replaces. It is never sent to other nodes.
     pub succession: NodeId,
     pub flags: NodeFlags,
     pub created_ms: i64,
@@ -102,7 +103,7 @@ pub(crate) struct Node {
     pub abilities: Capabilities,
     /// The peer is loading its files at startup.
     is_starting: bool,
-    /// The `currentEpoch` in its last message.
+    /// The `currentEpoch` in the peer's last message.
     pub heard_epoch: Epoch,
     pub process: MasterProcess,
     pub lease: Lease,
@@ -110,7 +111,7 @@ pub(crate) struct Node {
     /// When the peer may have mistaken a [closed link](super::closed_links) for the local process exiting, in monotonic
     /// time.
     pub in_doubt_since_ms: Option<i64>,
-    /// The [idle link](super::idle_links) is among the closed links behind `in_doubt_since_ms`.
+    /// The [idle link](super::idle_links) is one of the links whose closing set `in_doubt_since_ms`.
     pub has_closed_idle_link: bool,
     pub idle_link: Option<LinkId>,
     /// A message from the peer has arrived since the local process started.

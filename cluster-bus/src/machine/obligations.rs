@@ -1,4 +1,4 @@
-//! A voter's outstanding commitments, which determine whether it may vote.
+//! The outstanding commitments of a *voter* (a master with slots), which determine whether it may vote.
 //!
 //! | obligation | made by | forbids | ends |
 //! |---|---|---|---|
@@ -208,8 +208,8 @@ impl VoterObligations {
         is_new
     }
 
-    /// Lowers a pledge's epoch to the one in which the candidate won, which may belong to an earlier request.
-    /// Otherwise, no in-sync set would ever reach the pledge's epoch and release it.
+    /// Lowers a pledge's epoch to `won_in`, because the candidate may have won with the votes for an earlier request.
+    /// Otherwise, no in-sync set would ever reach the pledge's epoch and release the pledge.
     pub(super) fn settle_pledge(&mut self, winner: NodeId, current_epoch: Epoch, won_in: Epoch) {
         for pledge in &mut self.pledges {
             if pledge.candidate == winner && pledge.epoch <= current_epoch {

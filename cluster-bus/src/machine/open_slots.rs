@@ -30,7 +30,7 @@ pub enum SlotChange<'a> {
 pub enum ReplicaKinds {
     /// All run Balas, and receive open slots over the bus.
     OnlyBalas,
-    /// Valkey, and perhaps Balas. All can apply CLUSTER SETSLOT.
+    /// At least one runs Valkey, and any others run Balas. All can apply CLUSTER SETSLOT.
     WithValkey,
     /// At least one runs Redis, which rejects CLUSTER SETSLOT, or has not been heard from yet.
     WithOthers,
@@ -95,7 +95,8 @@ impl Machine {
     /// arrive in order. A replica that has not been heard from also gets them, because a Balas replica clears any that
     /// a heartbeat omits.
     ///
-    /// Replies have the slots that are migrating to the peer's shard, so that it [keeps their keys](super::foreign_keys).
+    /// A reply on an incoming link lists the slots that are migrating to the peer's shard, so that the peer [keeps the
+    /// keys in those slots](super::foreign_keys).
     pub(super) fn open_slots_for(&self, link: LinkId, peer: NodeIdx) -> Vec<Extension<'static>> {
         let node = &self.nodes[peer];
         let is_follower = self.leads_to_follower(link, peer);
@@ -128,7 +129,7 @@ impl Machine {
         }
     }
 
-    /// Handles the open slots in a heartbeat. A replica stores those of its master.
+    /// Handles the open slots in a heartbeat. A replica stores its master's open slots.
     pub(super) fn process_open_slots(&mut self, link: LinkId, sender: NodeIdx, extensions: &[Extension<'_>]) {
         if !link.is_incoming() {
             return self.confirm_foreign_slots(sender, extensions);

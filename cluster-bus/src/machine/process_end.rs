@@ -1,11 +1,12 @@
 //! Detects that a master's process has exited, and whether its replica has all of its writes.
 //!
-//! The evidence of an exit is the graceful close (FIN) of a direct link; see [`protocol::link`]. Any one link is
-//! enough, because the kernel resets those connections of a dead process that have unread data. A master that is still
-//! running [also sees the close](super::closed_links).
+//! The evidence of an exit is the graceful close (FIN) of a *direct* link, one whose ends see the same addresses; see
+//! [`protocol::link`]. A FIN on any one link counts, because the kernel sends a reset instead on connections that have
+//! unread data. A master that is still running [also sees the close](super::closed_links).
 //!
-//! **Invariant:** this evidence sets no failure flag, and does not change the cluster state. It lets a replica that is
-//! in sync start its election before the node timeout, and releases a voter from its promise for such an election.
+//! **Invariant:** this evidence sets no failure flag, and does not change the cluster state. It lets an up-to-date
+//! replica start its election before the node timeout, and lets other masters vote in that election without waiting for
+//! the old master's lease to expire.
 
 use super::node::NodeIdx;
 use super::{Cx, LinkId, Machine, MasterLink, ReplicationStatus, notice};
@@ -90,7 +91,8 @@ impl Machine {
         self.note_close(cx, id);
         self.remove_link(id);
         let Some(link) = link.filter(|link| link.is_direct() && !link.is_retired) else { return };
-        // Both sides must know that the link is direct, and the side that opened it finds out last.
+        // The close counts only if both sides know that the link is direct. The side that opened the link learns that
+        // last.
         let Some(idx) = link.node.filter(|_| link.is_used_by_master || is_idle || !id.is_incoming()) else {
             return;
         };
@@ -126,7 +128,7 @@ impl Machine {
             let announced =
                 self.links.get_mut(link).and_then(|link| link.announced_offset.replace(repl_offset));
             // Short messages have no sender ID, and the replica may not have known this node at the last heartbeat.
-            // Identify the link first.
+            // Send a PONG first, so that the replica can associate the link with this node.
             if announced.is_none() && !link.is_incoming() {
                 self.send_heartbeat(cx, link, Heartbeat::Pong);
             }
@@ -159,8 +161,9 @@ impl Machine {
         }
     }
 
-    /// Whether this replica's master shut down cleanly at `ended_ms`, and is in its grace period or has started again. Once it
-    /// has started, only the node timeout replaces it, as in Redis.
+    /// Whether this replica should wait for a master that shut down cleanly at `ended_ms`, because the master is still
+    /// within its restart grace period or is running again. A master that is running again is replaced only after the
+    /// node timeout, as in Redis.
     pub(super) fn awaits_restart(&self, cx: &Cx<'_>, master: NodeIdx, ended_ms: i64) -> bool {
         let node = &self.nodes[master];
         let has_started = node.is_loading() || node.data_received_ms > ended_ms + CLOSE_SPREADS_MS;

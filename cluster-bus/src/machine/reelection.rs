@@ -10,10 +10,11 @@
 //!     │ no set of a successor: takes the epoch, and proposes its set again
 //! ```
 //!
-//! **Invariant:** a winner has no effect on data until its first set is stored: it serves no keys, starts no full sync
-//! of an intact replica, and marks no node as intact. A re-elected master can therefore still rely on the
-//! acknowledgments that it has received. In an asynchronous shard, a winner accepts no writes without a lease, which
-//! requires one of these voters.
+//! **Invariant:** the winner of an election has no effect on data until its first set is stored. It serves no keys,
+//! starts no full sync of an *intact* replica (one that has all acknowledged writes), and marks no node as intact. A
+//! re-elected master can therefore still rely on the acknowledgments that it has received. In an asynchronous shard, a
+//! winner accepts no writes without a lease, and needs a grant from at least one voter that took part in the
+//! re-election.
 
 use super::node::{Node, NodeIdx};
 use super::send::PongRecipients;
@@ -28,8 +29,8 @@ pub(super) enum ReelectionReason {
     StoreSet,
     /// The votes of this master do not count in the elections of synchronous shards.
     Vote,
-    /// The voters would deny this master a lease for two node timeouts, although Redis would not have held an election
-    /// yet.
+    /// The voters would deny this master a lease for two node timeouts. Redis would have no such outage, because it
+    /// would not have held the election so early.
     GetLease,
 }
 
@@ -59,7 +60,7 @@ impl Machine {
             .any(|idx| self.nodes[idx].is_master() && self.obligations.has_voted_after(idx, since_ms))
     }
 
-    /// Returns why this master must be re-elected, if it may win.
+    /// Returns why this master must be re-elected, or `None` if it need not run or is not allowed to win.
     pub(super) fn needs_reelection(&self, cx: &Cx<'_>) -> Option<ReelectionReason> {
         let reason = if self.is_synchronous_master() {
             ReelectionReason::StoreSet
@@ -108,9 +109,9 @@ impl Machine {
             && self.shard_peers().all(can_step_down)
     }
 
-    /// Whether this asynchronous master needs the other voters' backing, so that its votes count for synchronous
-    /// shards. A winner in its own shard would serve immediately, so the master waits until a replica is flagged FAIL.
-    /// That gives the candidate one node timeout to reappear.
+    /// Whether this asynchronous master must be re-elected for its votes to count in the elections of synchronous
+    /// shards. A candidate that won in this shard would serve immediately, so the master waits until a replica is
+    /// flagged FAIL. That gives the candidate one node timeout to reappear.
     fn needs_backing_as_voter(&self) -> bool {
         self.has_synchronous_shard()
             && self.me().is_voter()

@@ -136,8 +136,8 @@ impl Machine {
         }
     }
 
-    /// Restores this voter's obligations. To be safe, assumes that it granted leases and cast its open votes just
-    /// before the restart.
+    /// Restores the votes and leases that restrict this node's future votes. To be safe, assumes that the node granted
+    /// leases and cast its unresolved votes just before the restart.
     fn restore_obligations(&mut self, cx: &Cx<'_>, conf: &NodesConf) {
         let epoch = conf.last_vote_epoch;
         let until_ms = cx.steady_ms + self.config.auth_timeout_ms();

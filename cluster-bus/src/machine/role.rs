@@ -68,8 +68,8 @@ impl Machine {
             node.flags.remove(NodeFlags::MASTER.with(NodeFlags::MIGRATE_TO));
             node.flags.insert(NodeFlags::REPLICA);
             self.slots.clear_migrations();
-            // A successor that is unaware of these migrations keeps their keys, and may replicate them back to this
-            // node.
+            // Remember that keys in the slots of unfinished atomic migrations are stale. A new master that is unaware
+            // of these migrations keeps the keys, and may replicate them back to this node.
             let hidden = self.hidden_slots();
             self.transfers.discarded.extend(hidden.iter());
         } else if let Some(old) = self.me().master {
@@ -123,8 +123,9 @@ impl Machine {
         cx.out.push(Action::ReplicateFrom { node: node.id, ip, port, is_successor: self.follows_successor });
     }
 
-    /// Follows the successor of a master that has no slots. For other masters, the slot claims reveal the failover.
-    /// Slots that the master has just imported are ignored, because the successor takes them too.
+    /// Makes this node a replica of `sender` if `sender` has replaced this shard's master, and that master has no
+    /// slots. For a master with slots, the slot claims reveal the failover instead. Slots that the master has just
+    /// imported do not count, because the successor takes them too.
     pub(super) fn follow_successor_without_slots(&mut self, cx: &mut Cx<'_>, sender: NodeIdx) {
         let Some(old) = self.my_shard_master() else { return };
         let node = &self.nodes[sender];
@@ -141,7 +142,7 @@ impl Machine {
         }
     }
 
-    /// If the master of this node has become a replica, follows its master instead.
+    /// If this node's master has become a replica of another node, makes this node replicate from that node directly.
     pub(super) fn follow_grandmaster(&mut self, cx: &mut Cx<'_>) {
         let grandmaster = self.me().master.and_then(|master| self.nodes[master].master);
         let Some(grandmaster) = grandmaster.filter(|idx| *idx != self.me && self.nodes[*idx].is_master())

@@ -13,8 +13,8 @@ use protocol::slot_set::{SlotBitmap, bitmap_slots};
 const RECOVERY_EPOCHS: u64 = 1000;
 
 impl Machine {
-    /// Sends an UPDATE with its election epoch to a master that reports itself as a replica. This is harmless if its
-    /// message was merely delayed.
+    /// If a known master reports itself as a replica, sends it an UPDATE with the epoch in which it was elected. This
+    /// is harmless if the report was merely a delayed message.
     pub(super) fn remind_of_election(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
         let node = &self.nodes[sender];
         if header.master.is_some()

@@ -1,9 +1,10 @@
-//! Tells a successor from an unrelated master with the same shard ID.
+//! Distinguishes a master's successor from an unrelated master that has the same shard ID.
 //!
 //! A Redis replica keeps its shard ID after CLUSTER RESET, and can then join as a new master. So the ID alone does not show
 //! that one master has replaced another: they must also have the same [`Node::succession`].
 //!
-//! In-sync sets, pledges and migrations identify a shard by its ID. A master that shares its ID therefore takes a new one.
+//! Synchronous replication and slot migration identify a shard by its ID. A master that shares its shard ID with an
+//! unrelated master therefore takes a new one.
 
 use super::node::{Node, NodeIdx};
 use super::send::PongRecipients;
@@ -32,8 +33,9 @@ impl Machine {
             .map_or(idx, |(master, _)| master)
     }
 
-    /// Rebuilds the successions that still matter after a restart, because nodes.conf does not store them: those among masters
-    /// without slots, and those of migration peers that this replica's master may not have updated.
+    /// Rebuilds `Node::succession` after a restart, because nodes.conf does not store it. Only two cases matter:
+    /// masters without slots, and, on a replica, migration peers that may have been replaced since the migration was
+    /// saved.
     pub(super) fn restore_successions(&mut self, transfers: &[Transfer]) {
         for idx in self.nodes.indices() {
             let may_be_outdated = self.me().is_replica()
@@ -47,7 +49,8 @@ impl Machine {
 
     /// Takes a new shard ID if this master shares its ID with the master of another shard.
     ///
-    /// That may be a successor that has given some slots away. So the voters must first confirm that this node is still a master.
+    /// The other master could also be this node's successor, after giving some slots away. A quorum of masters must
+    /// therefore first confirm that this node is still a master.
     pub(super) fn leave_shared_shard(&mut self, cx: &mut Cx<'_>) {
         let me = self.me();
         let has_same_id =

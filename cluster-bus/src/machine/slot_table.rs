@@ -7,8 +7,8 @@ use protocol::{SLOT_COUNT, Slot};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The slots as this node knows them. [`Machine`](super::Machine) also updates `Node::slots`, which contains the same
-/// owners.
+/// This node's view of slot ownership. [`Machine`](super::Machine) keeps it consistent with the per-node sets in
+/// `Node::slots`.
 pub(crate) struct SlotTable {
     /// The owner of each slot. Shared with routing tables, and copied on write.
     owners: Arc<[u16; SLOT_COUNT]>,
@@ -16,7 +16,7 @@ pub(crate) struct SlotTable {
     assigned: usize,
     pub migrating: BTreeMap<Slot, NodeIdx>,
     pub importing: BTreeMap<Slot, NodeIdx>,
-    /// The open slots inherited from the master that this node replaced.
+    /// The migrating and importing slots inherited from the master that this node replaced.
     pub inherited: BTreeSet<Slot>,
     /// Slots that this node has recently imported.
     pub imported: BTreeMap<Slot, ImportProtection>,

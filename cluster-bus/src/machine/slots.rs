@@ -89,7 +89,8 @@ impl Machine {
     ///
     /// If this node's shard loses its last slot, this node becomes a replica of the claimer, if that is its successor
     /// or `cluster-allow-replica-migration` allows it. Otherwise, it [gives up the keys](Machine::give_up_keys) in the lost slots.
-    /// An import stays open if its slot gets another owner, so that a repair finds the keys that have arrived.
+    /// A slot stays in the IMPORTING state if it gets another owner, so that a repair tool finds the keys imported so
+    /// far.
     ///
     /// Recently imported slots are defended, see [`reclaim_imported_slots`](Machine::reclaim_imported_slots).
     pub(super) fn apply_slot_claims(
@@ -117,7 +118,7 @@ impl Machine {
                 continue;
             }
             was_migrating |= self.slots.migrating.get(&slot) == Some(&claimer);
-            // The migration itself deletes the keys of an offered slot.
+            // If an atomic migration is handing this slot over, that migration deletes the keys.
             let is_offered = self.transfers.has_offered(slot) && !is_same_shard;
             was_migrating |= is_offered;
             // A migration's source keeps claiming the slots until it learns that the target has taken them.
@@ -220,8 +221,8 @@ impl Machine {
     /// owner would get the slot back, and the keys that have arrived would be deleted. When the old owner is informed
     /// too, each of the two nodes would permanently consider the other as the owner.
     ///
-    /// If the operator has migrated the slot back to the claimer, that node defends it in the same way. This node
-    /// reaches its limit first.
+    /// If the operator has migrated the slot back to the claimer, both nodes reclaim it. The claimer wins, because this
+    /// node's protection runs out first.
     fn reclaim_imported_slots(&mut self, cx: &mut Cx<'_>, claimer: NodeIdx) {
         if self.bump_without_consensus(cx) {
             let label = self.label(claimer);

@@ -145,7 +145,7 @@ impl Machine {
         cx.now_ms - ready_ms < delay_ms
     }
 
-    /// Returns the other nodes of the shard of this master. A former master may not know yet that it is a replica.
+    /// Returns the other nodes in this master's shard, including former masters that may not have become replicas yet.
     pub(super) fn shard_peers(&self) -> impl Iterator<Item = &Node> {
         let is_peer = |(idx, node): &(NodeIdx, &Node)| {
             *idx != self.me

@@ -110,7 +110,7 @@ impl Machine {
         let overdue = is_late || cx.now_ms - node.pong_received_ms > self.config.ping_interval_ms();
         let silent =
             node.ping_sent_ms != 0 && ping_delay_ms > timeout_ms / 2 && data_delay_ms > timeout_ms / 2;
-        // Most nodes need nothing, and looking up all their links would be the largest part of a tick.
+        // Check the link only if a message is expected. Looking up every node's link would dominate the cost of a tick.
         let awaits_messages = node.ping_sent_ms != 0 || exchanges_leases;
         if let Some(link) = node.link.filter(|link| awaits_messages && self.is_stuck(cx, *link, silent)) {
             self.replace_link(cx, link);
@@ -122,8 +122,8 @@ impl Machine {
             let is_unanswered =
                 node.ping_sent_ms != 0 && ping_delay_ms.min(cx.now_ms - node.ping_repeated_ms) > timeout_ms;
             if is_unanswered && data_delay_ms <= timeout_ms / 2 {
-                // The other node is alive. The ping may be lost, because a node sends nothing while it cannot save an
-                // epoch.
+                // The peer is alive, so ping it again. The earlier ping or its reply may have been dropped, because a
+                // node sends nothing while it cannot save an epoch.
                 return self.ping_again(cx, link, idx, Heartbeat::Ping);
             }
             if node.ping_sent_ms == 0 && overdue {
@@ -172,9 +172,9 @@ impl Machine {
         lacks_pong || lacks_grants
     }
 
-    /// Sends another MEET to a node that has not connected to this node since CLUSTER MEET. Its handshake may have
-    /// failed because a link was closed, and then it does not know this node. Once it has connected, it gets no
-    /// further MEET. Otherwise, it could never forget this node.
+    /// Resends MEET to a peer that has not connected back since CLUSTER MEET. The peer's handshake may have failed on a
+    /// closed link, leaving it unaware of this node. Once the peer has connected, no more MEETs are sent, because they
+    /// would undo a CLUSTER FORGET on the peer.
     fn repeat_meet(&mut self, cx: &mut Cx<'_>, idx: NodeIdx) {
         let timeout_ms = self.config.handshake_timeout_ms();
         let node = &mut self.nodes[idx];

@@ -8,7 +8,7 @@ use crate::in_sync::VotePledge;
 use crate::wire::{Header, Heartbeat, Message};
 use protocol::slot_set::bitmap_slots;
 
-/// How long a vote for an in-sync member blocks votes for competing replicas.
+/// How long a vote for a replica in a synchronous shard's in-sync set blocks votes for competing replicas.
 pub(super) const MEMBER_VOTE_MS: i64 = 500;
 
 impl Machine {

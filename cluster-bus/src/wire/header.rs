@@ -88,7 +88,7 @@ pub struct BalasFields {
     pub knows_idle_links: bool,
     /// This message was sent on an idle link.
     pub is_on_idle_link: bool,
-    /// The sender supports synchronous replication: in-sync sets, echoes and beats.
+    /// The sender supports synchronous replication: in-sync sets, and the `Echo` and `Beat` short messages.
     pub knows_sets: bool,
     /// The sender follows the rules that make it safe to re-elect a synchronous master.
     pub knows_reelection: bool,
@@ -170,7 +170,7 @@ pub struct Header<'a> {
     pub current_epoch: Epoch,
     /// The configuration epoch of the sender, or of its master if it is a replica.
     pub config_epoch: Epoch,
-    /// The slots that the sender claims, or its master if it is a replica.
+    /// The slots that the sender claims. A replica sends its master's slots.
     pub slots: &'a SlotBitmap,
     /// The replication offset that a master has written, or that a replica has processed.
     pub repl_offset: u64,

@@ -45,8 +45,9 @@ pub enum ShortMessage {
     Offset { repl_offset: u64 },
     /// From a master that is shutting down to its replica: start a manual failover after reaching this offset.
     HandOver { repl_offset: u64 },
-    /// From a synchronous replica to its master. Contains the last beat's timestamp, and whether the replica still has
-    /// all writes that it acknowledged, is shutting down, or is receiving or applying a write.
+    /// A synchronous replica's periodic status report to its master. Contains the timestamp of the last `Beat`, and
+    /// whether the replica still has all writes that it acknowledged, is shutting down, or is receiving or applying a
+    /// write.
     Echo { beat_ms: Option<u32>, is_intact: bool, is_leaving: bool, is_applying: bool },
     /// The response to an echo: the lower 32 bits of the master's time, and its offset if it has all acknowledged
     /// writes.

@@ -11,7 +11,7 @@ const BASE_STEPS: usize = 1 << 23;
 const BASE_MATCHES: usize = 1 << 20;
 const BASE_BYTES: usize = 256 << 20;
 const STEPS_PER_BYTE: usize = 32;
-/// A match is charged as one extra match for every this many levels of depth.
+/// Deep matches cost more: each costs `1 + depth / LEVELS_PER_MATCH` from the match budget.
 const LEVELS_PER_MATCH: usize = 8;
 
 /// The limit that a command has reached.

@@ -16,7 +16,7 @@ pub(crate) enum Edge<'a> {
 }
 
 impl Edge<'_> {
-    /// Returns the memory that this step takes when stored in a [`Location`].
+    /// Returns the size in bytes of this step when stored in a [`Location`].
     pub(super) fn bytes(&self) -> usize {
         match self {
             Edge::Index(_) => size_of::<Value>(),

@@ -173,7 +173,7 @@ impl<'a> Parser<'a> {
     /// Reads what follows the first colon.
     fn slice(&mut self, start: Option<i64>, opening: usize) -> Parsed<Step> {
         let end = self.integer();
-        // Redis reports the last part that was left out.
+        // If the closing bracket is missing, Redis' error names the last omitted part of `start:end:step`.
         let mut missing =
             end.map_or(Some(self.at), |_| start.is_none().then_some(opening + 1)).map(|at| (at, NUMBER));
         let mut step = 1;
@@ -285,7 +285,8 @@ impl<'a> Parser<'a> {
         Ok(if token == "!=" { Filter::Not(Box::new(filter)) } else { filter })
     }
 
-    /// Reads the right side of `=~`. As in Redis, a literal on the left matches nothing, nor does a pattern with an escape.
+    /// Parses the right side of `=~`. As in Redis, the filter never matches if the left side is a literal, or if the
+    /// pattern is a literal that contains a backslash.
     fn pattern(&mut self, left: Term) -> Parsed<Filter> {
         let (start, right) = (self.at, self.term(TERMS)?);
         self.could_compare = false;

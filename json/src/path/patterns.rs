@@ -11,8 +11,8 @@ use regex_syntax::hir::{Hir, HirKind};
 
 /// The same limit as in Redis. A pattern with a larger automaton is invalid.
 const MAX_AUTOMATON_BYTES: usize = 10 << 20;
-/// The automaton limit does not cover parsing, where a few bytes can expand to a character class with thousands of
-/// ranges.
+/// Maximum length of a pattern. `MAX_AUTOMATON_BYTES` alone is not enough, because it does not cover parsing, where a
+/// few bytes can expand to a character class with thousands of ranges.
 const MAX_PATTERN_BYTES: usize = 64 << 10;
 const MAX_KEPT_BYTES: usize = 32 << 20;
 

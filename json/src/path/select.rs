@@ -211,7 +211,8 @@ impl<'a> Search<'a> {
         current: View<'a>,
         accepts: &mut dyn FnMut(&mut Self, View<'_>) -> Result<bool, TooComplex>,
     ) -> Result<bool, TooComplex> {
-        // Even a term without values costs a step, because it is tried for each value of the other term.
+        // Charge a step for a `$` term even if it has no values, because it is tried once for each value on the other
+        // side of the comparison.
         self.work.spend(matches!(term, Term::Root(..)).into())?;
         let mut first_accepted = |search: &mut Self, values: &[View<'a>]| {
             values
@@ -250,7 +251,8 @@ impl<'a> Search<'a> {
         Ok((earlier, last))
     }
 
-    /// A term with `$` has the same values for all candidates, so it is evaluated once.
+    /// Returns the values of a filter term that starts with `$`. They do not depend on the value being filtered, so
+    /// they are computed once and cached.
     fn root_values(&mut self, steps: &[Step], position: usize) -> Result<Rc<[View<'a>]>, TooComplex> {
         if let Some(values) = self.root_terms.get(&position) {
             return Ok(Rc::clone(values));

@@ -7,8 +7,8 @@ use crate::path::Location;
 use crate::value::{Number, Value, View};
 use std::ops::Range;
 
-/// If removing a member would leave a different member order in Redis, objects up to this size are logged in full
-/// instead.
+/// If JSON.DEL would leave an object's members in a different order in Redis, and the object is at most this large, the
+/// removal is replicated as a JSON.SET of the whole object.
 const SMALL_OBJECT_BYTES: usize = 4096;
 /// The longest member name used in a generated path, because Valkey limits path length.
 const MAX_NAME_BYTES: usize = 256;
@@ -45,8 +45,7 @@ impl Edits {
         self.0.is_empty()
     }
 
-    /// Returns the memory that the edits may add and the memory of the values that they replace, excluding the first
-    /// edit.
+    /// Estimates the bytes that the edits allocate and free, as `(added, freed)`. The first edit is not counted.
     pub fn further_bytes(&self, root: &Value) -> (usize, usize) {
         let (mut added, mut freed) = (0_usize, 0_usize);
         for (location, edit) in self.0.iter().skip(1) {
@@ -67,8 +66,9 @@ impl Edits {
         self.apply_and(root, copies, |_, _, _, _| {});
     }
 
-    /// Like [`Edits::apply`], and returns commands with the same effect in Redis and Valkey. Returns `None` if the whole document
-    /// has to be sent instead, or is shorter.
+    /// Like [`Edits::apply`], but also returns commands that reproduce the edits in both Redis and Valkey. Returns
+    /// `None` if the whole document should be replicated instead, because no such commands exist or they would be
+    /// larger.
     pub fn apply_for_effects(self, root: &mut Value, copies: CopyMode) -> Option<Vec<ReplicatedCommand>> {
         let (mut all, mut bytes) = (Some(Vec::new()), 0);
         self.apply_and(root, copies, |root, location, edit, keeps_order| {
@@ -162,7 +162,7 @@ fn effects(
     // At the root, JSON.SET would remove the time to live in Valkey.
     let set = || command("JSON.SET", vec![text(root.at(location).filter(|_| location.depth() > 0)?)]);
     match edit {
-        // In Valkey, a slash in the name of a new member begins another level.
+        // Valkey treats a slash in a new member's name as a path separator, so JSON.SET cannot add this member.
         Edit::Add(_) if location.0.last()?.as_str()?.contains('/') => None,
         Edit::Replace(_) | Edit::Add(_) => set(),
         Edit::RemoveMembers(names) => {

@@ -81,7 +81,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether the error ends the whole search. Any other one ends only the branch of a wildcard, slice, filter or `..`.
+    /// Returns whether the error aborts evaluation of the whole path. Other errors only abort the current branch of a
+    /// wildcard, slice, filter or `..`.
     pub fn ends_search(self) -> bool {
         use Error::*;
         matches!(

@@ -117,7 +117,8 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    /// A wildcard directly before a filter has no effect.
+    /// Returns the step for a wildcard that was just read. If a filter follows directly, Valkey ignores the wildcard,
+    /// so the step is that filter.
     fn after_wildcard(&mut self) -> Parsed<Step> {
         if self.eat("[?") { self.filter_step() } else { Ok(Step::Children) }
     }

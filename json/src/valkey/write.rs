@@ -138,7 +138,8 @@ impl WritePlan {
         let new = limits.parse(text, depth.unwrap_or(0))?;
         self.edits.0.extend(self.locations.iter().map(|at| (at.clone(), Edit::Replace(new.clone()))));
         let Some((name, inner)) = tokens.split_first() else { return Ok(()) };
-        // Valkey swaps the new value with a single match, so the members that it adds get the old value of that match.
+        // If there is exactly one match, Valkey swaps the new value with it instead of copying. Any members added
+        // afterward therefore receive the match's old value.
         let swapped = if let [only] = &self.locations[..] { root.at(only) } else { None };
         if swapped.is_some_and(|old| old.depth() + depth.unwrap_or(0) > limits.max_depth()) {
             return Err(Error::DocumentTooDeep);
@@ -148,7 +149,8 @@ impl WritePlan {
             location.0.push(name.as_str().into());
             let old = root.at(&location);
             let mut member = old.map_or(Value::NULL, View::to_value);
-            // An index in the name pads the array with nulls. Limit that padding even on a replica.
+            // A name such as `a/1000` creates an array padded with nulls up to that index. Limit the padding even
+            // during replay, when the caller's budget is unlimited.
             let mut limited = (limits == Limits::OfReplay).then(Budget::default);
             pointer::create(&mut member, inner, &new, limited.as_mut().unwrap_or(budget))?;
             self.edits

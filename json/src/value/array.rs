@@ -180,7 +180,8 @@ impl Value {
     pub fn update_element<R>(&mut self, index: usize, change: impl FnOnce(&mut Value) -> R) -> Option<R> {
         let mut misfit = None;
         let result = update(self, index, &mut misfit, change);
-        // The leaf may have to be split. Starting at the root keeps all leaves at one depth.
+        // The new value does not fit the packed leaf, which may have to be split. Splice it in from the root, so that
+        // all leaves stay at the same depth.
         if let Some(element) = misfit {
             self.splice(index..index + 1, &[element]);
         }
@@ -311,7 +312,7 @@ fn branch(mut parts: Vec<BranchChild>) -> Value {
     Value(Node::Branch(Size::new(bytes), Arc::new(parts)))
 }
 
-/// Returns the memory of a branch without its children.
+/// Returns the size of a branch node in bytes, excluding its children.
 pub(super) fn branch_bytes(parts: &[BranchChild]) -> usize {
     size_of::<usize>() + size_of::<Vec<BranchChild>>() + size_of_val(parts)
 }
@@ -338,7 +339,7 @@ fn join(mut nodes: Vec<Value>) -> Value {
     root
 }
 
-/// Splices a subtree, and returns the nodes that replace `node`. None is taller than `node`.
+/// Splices a subtree, and returns the nodes that replace `node`. They are no taller than `node`.
 fn splice(mut node: Value, range: Range<usize>, mut new: &[Value]) -> Vec<Value> {
     let mut items = match &mut node.0 {
         Node::Items(len, _, items) => block::take(items, *len),

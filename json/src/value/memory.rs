@@ -18,7 +18,7 @@ pub trait BlockMover {
 }
 
 impl Value {
-    /// Returns the memory that dropping the value would free.
+    /// Returns the number of bytes that dropping the value would free.
     pub fn unshared_bytes(&self) -> usize {
         fn of_parent<H>(block: &Block<H, Value>) -> usize {
             block::bytes(block) + block.slice.iter().map(Value::unshared_bytes).sum::<usize>()

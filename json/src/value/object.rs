@@ -231,7 +231,7 @@ fn record(shape: Shape, values: &mut [Value]) -> Value {
     Value(Node::Record(values.len() as u8, Size::new(inner + own_bytes(&record)), record))
 }
 
-/// Returns the memory of a record and its shape, without the blocks of its values.
+/// Returns the size in bytes of an object's value block and name block, excluding allocations owned by the values.
 #[inline]
 fn own_bytes(record: &Block<Shape, Value>) -> usize {
     block::bytes(record) + block::bytes(&record.header.header)

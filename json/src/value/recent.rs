@@ -59,7 +59,8 @@ pub(super) fn text(bytes: &[u8]) -> Block<(), u8> {
     shared.flatten().unwrap_or_else(|| Block::from_header_and_slice((), bytes))
 }
 
-/// Returns a block with a list of names, unless the list is new and `is_valid` refuses it.
+/// Interns an encoded list of member names. If the list is not cached, calls `is_valid` and returns `None` if the check
+/// fails.
 pub(super) fn names(bytes: &[u8], is_valid: impl FnOnce() -> bool) -> Option<Block<(), u8>> {
     if bytes.len() > MAX_NAMES_BYTES {
         return is_valid().then(|| Block::from_header_and_slice((), bytes));
@@ -67,7 +68,7 @@ pub(super) fn names(bytes: &[u8], is_valid: impl FnOnce() -> bool) -> Option<Blo
     NAMES.with_borrow_mut(|table| table.share(bytes, is_valid))
 }
 
-/// Returns a block with a list of names that needs no check.
+/// Interns a list of member names that is known to be valid.
 pub(super) fn valid_names(bytes: &[u8]) -> Block<(), u8> {
     names(bytes, || true).expect("the list is not refused")
 }

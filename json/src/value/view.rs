@@ -57,7 +57,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Returns the memory of the value and all its blocks.
+    /// Returns the size of the value in bytes, including its heap allocations.
     pub fn memory_bytes(self) -> usize {
         size_of::<Value>()
             + match self {

@@ -1,4 +1,4 @@
-//! Predicts the memory of compressed strings outside of a server, for the tools.
+//! Lets the command-line tools estimate how much memory string compression would save, without running a server.
 
 use super::train::{TRAINING_BYTES, TRAINING_STRINGS, train};
 use crate::compressor::{Codec, KeyLayout};
@@ -17,7 +17,7 @@ impl SizeMeter {
         SizeMeter(Codec::new(Dictionary::for_measuring(dictionary)))
     }
 
-    /// Returns the memory of a key and its string, including allocator rounding.
+    /// Returns the size in bytes of a key and its stored string, including allocator rounding.
     pub fn memory_bytes(&self, key_len: usize, expires: bool, text: &[u8]) -> usize {
         self.0.memory_bytes(KeyLayout { key_len, expires }, text)
     }
@@ -29,7 +29,7 @@ pub struct Reservoir<T> {
     items: BTreeMap<u64, (T, usize)>,
     bytes: usize,
     max_bytes: usize,
-    /// The lowest rank that did not fit.
+    /// The lowest rank dropped so far for lack of space. Items at or above this rank are rejected.
     cutoff: f64,
 }
 
@@ -38,7 +38,8 @@ impl<T> Reservoir<T> {
         Reservoir { items: BTreeMap::new(), bytes: 0, max_bytes, cutoff: f64::INFINITY }
     }
 
-    /// Offers an item. The hash of `id` is its random number, so the same keys always yield the same sample.
+    /// Considers an item for the sample. Its rank is derived from the hash of `id`, so the same keys always yield the
+    /// same sample.
     pub fn add(&mut self, id: impl Hash, weight: f64, bytes: usize, item: impl FnOnce() -> T) {
         let mut hasher = DefaultHasher::new();
         id.hash(&mut hasher);
@@ -47,7 +48,7 @@ impl<T> Reservoir<T> {
             return;
         }
         self.bytes += bytes;
-        // Positive floats have the order of their bits.
+        // Positive floats sort in the same order as their bit patterns.
         self.bytes -= self.items.insert(rank.to_bits(), (item(), bytes)).map_or(0, |(_, bytes)| bytes);
         while (self.bytes > self.max_bytes || self.items.len() > TRAINING_STRINGS)
             && let Some((rank, (_, bytes))) = self.items.pop_last()
@@ -73,9 +74,9 @@ impl<T> Reservoir<T> {
 pub struct SampledString {
     pub key_len: usize,
     pub expires: bool,
-    /// Its approximate size.
+    /// The approximate size of the string in bytes.
     pub bytes: usize,
-    /// The number of keys that it represents.
+    /// The number of keys that this string represents, if the input is itself a sample.
     pub weight: f64,
 }
 
@@ -85,8 +86,8 @@ impl SampledString {
     }
 }
 
-/// Estimates the savings of compression. Trains on a sample of the keys, and measures a sample of the bytes. A `T` is a string
-/// or the place from which to read it.
+/// Estimates how much memory compression would save. It trains a dictionary on a uniform sample of the strings, and
+/// measures it on a second sample weighted by size. `T` is either a string or a handle for reading one later.
 pub struct Estimator<T> {
     training: Reservoir<T>,
     measured: Reservoir<(SampledString, T)>,
@@ -104,15 +105,15 @@ impl<T> Default for Estimator<T> {
 }
 
 impl<T> Estimator<T> {
-    /// `id` must differ between keys.
+    /// Considers a string for both samples. `id` must be unique to its key.
     pub fn add(&mut self, id: impl Hash, string: SampledString, item: impl Fn() -> T) {
         self.total_bytes += string.weighted_bytes();
         self.training.add((&id, 0), string.weight, string.bytes, &item);
         self.measured.add((&id, 1), string.weighted_bytes(), string.bytes, || (string, item()));
     }
 
-    /// Returns the memory that compression would save. `read` passes the index and the string of each item to its second
-    /// argument, in any order. Items that it omits save nothing.
+    /// Returns the estimated savings in bytes. `read` receives a list of items and a callback, and must call the
+    /// callback with each item's index and string, in any order. Skipped items count as saving nothing.
     pub fn read_saved_bytes<E>(
         &self,
         mut read: impl FnMut(&[&T], &mut dyn FnMut(usize, &[u8])) -> Result<(), E>,
@@ -132,7 +133,7 @@ impl<T> Estimator<T> {
             saved_bytes +=
                 keys_like(string) * (plain_bytes - meter.memory_bytes(key_len, expires, text)) as f64;
         })?;
-        // The total is known, so only the ratio is taken from the sample.
+        // The total size of all strings is known, so apply the sample's savings ratio to that total.
         let sampled_bytes: f64 = strings.iter().map(|string| keys_like(*string) * string.bytes as f64).sum();
         Ok((saved_bytes * self.total_bytes / sampled_bytes.max(1.0)) as u64)
     }
@@ -144,7 +145,7 @@ impl Estimator<Vec<u8>> {
         self.add(id, SampledString { key_len, expires, bytes, weight: 1.0 }, || text.to_vec());
     }
 
-    /// Returns the memory that compression would save.
+    /// Returns the estimated savings in bytes.
     pub fn saved_bytes(&self) -> u64 {
         let Ok(bytes) = self.read_saved_bytes::<Infallible>(|texts, take| {
             texts.iter().enumerate().for_each(|(index, text)| take(index, text));

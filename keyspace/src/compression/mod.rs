@@ -3,11 +3,12 @@
 //! ```text
 //!  a write ──▶ Compression::store ──▶ Codec ──▶ an entry ──▶ StringRef ──▶ plain bytes
 //!                                       ▲          │
-//!                Compression::review: sample, train, test ──▶ Conversion of all keys
+//!                Compression::review: sample, train, test ──▶ RecompressionPass over all keys
 //! ```
 //!
-//! A keyspace converges on one dictionary. Memory usage therefore depends only on the keys and that dictionary, and another
-//! node that loads both needs the same amount. The caller decides when to review.
+//! A *review* trains a new dictionary and adopts it if it is better. The caller decides when to run one. All strings
+//! are eventually recompressed with the same dictionary, so a node that loads the same keys and dictionary uses the
+//! same amount of memory.
 //!
 //! **Invariant:** compressed bytes never leave this crate, and none are accepted from outside.
 
@@ -29,7 +30,7 @@ use sample::{Comparison, RandomStrings};
 use std::sync::Arc;
 use train::Trainer;
 
-/// Recompressing all keys must save more than `1 / WORTH_DIVISOR` of their memory.
+/// Recompressing all keys must save more than `1 / MIN_GAIN_DIVISOR` of their memory.
 const MIN_GAIN_DIVISOR: usize = 32;
 
 /// Which dictionary [`Compression::review`] prefers if both are about equally good.
@@ -46,7 +47,7 @@ pub enum ReviewOutcome {
     Unchanged,
     /// The dictionary stays, but a [`RecompressionPass`] would save memory.
     Convert,
-    /// There is a new dictionary, so this conversion must follow.
+    /// A new dictionary was adopted. The caller must run this pass to recompress the existing strings.
     Replaced(RecompressionPass),
 }
 
@@ -94,7 +95,8 @@ impl Compression {
         if has_skipped || gains { ReviewOutcome::Convert } else { ReviewOutcome::Unchanged }
     }
 
-    /// Adopts a dictionary, and returns the conversion that must follow. Returns `None` if nothing has changed.
+    /// Adopts a dictionary, and returns the recompression pass that the caller must run. Returns `None` if the
+    /// dictionary was not adopted.
     pub fn try_dictionary(&self, content: DictionaryContent) -> Option<RecompressionPass> {
         self.begin_trial(&self.codec.load_full(), content, 0)
     }
@@ -110,7 +112,8 @@ impl Compression {
         }
         let candidate = Arc::new(Codec::new(Dictionary::new(content)?));
         candidate.set_skipped(skipped);
-        // After a reset, the candidate consists of parts of flushed keys.
+        // Adopt the candidate only if the codec has not been reset meanwhile. Otherwise it could preserve fragments of
+        // flushed values.
         let is_stored = Arc::ptr_eq(&self.codec.compare_and_swap(current, candidate.clone()), current);
         current.free_encoders();
         is_stored.then(|| RecompressionPass::with_trial(current.clone(), candidate))

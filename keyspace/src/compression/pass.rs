@@ -4,9 +4,9 @@
 //! a cursor between steps, so any command may run in between. A key that the pass misses keeps its old dictionary
 //! alive.
 //!
-//! A sample can favor the wrong dictionary, so a new one is on *trial*. The first pass converts only the strings that do not
-//! grow, and measures the others. If they would lose more than the rest has gained, the previous dictionary returns. A second
-//! pass converts the remaining strings.
+//! A sample can favor the wrong dictionary, so a new one starts with a *trial*. The first pass recompresses only the
+//! strings that would not grow, and measures the others. If the total size would increase, the previous dictionary is
+//! restored. A second pass then recompresses any strings that do not yet use the winning dictionary.
 //!
 //! **Invariant:** at no point do the strings need more memory than before the trial.
 
@@ -42,7 +42,7 @@ struct Position {
 struct CodecEvaluation {
     previous: Arc<Codec>,
     candidate: Arc<Codec>,
-    /// The memory that the candidate saves for all visited strings, including those that would grow.
+    /// The net bytes that the candidate saves over all visited strings. Strings that would grow count negatively.
     gain_bytes: i64,
     needs_second_pass: bool,
 }
@@ -79,7 +79,8 @@ impl RecompressionPass {
                 } else if let Some(trial) = &mut self.trial
                     && let Some(string) = entry.compressible().filter(|_| entry.is_compressed())
                 {
-                    // The string was written during the trial.
+                    // The string was written during the trial and already uses the candidate. Measure it with the
+                    // previous dictionary to include it in the comparison.
                     bytes += string.len();
                     let previous_bytes =
                         trial.previous.memory_bytes(KeyLayout::of(entry), &string.to_bytes());
@@ -129,7 +130,7 @@ fn memory_bytes(entry: &Entry) -> i64 {
     entry.compressible().map_or(0, |string| KeyLayout::of(entry).memory_bytes(string.stored_len()) as i64)
 }
 
-/// Converts the string at one key. Returns false if its slot is busy.
+/// Recompresses the string at `key` with the current dictionary. Returns false if locking its slot times out.
 pub fn convert_key(keyspace: &Keyspace, db: usize, key: &[u8]) -> bool {
     let Some(mut guard) = keyspace.dbs()[db].try_lock_for(Slot::of(key), SLOT_TIMEOUT) else { return false };
     guard.entry_to_move(key).into_iter().for_each(|entry| keyspace.compression().convert(entry));

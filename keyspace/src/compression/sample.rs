@@ -10,39 +10,41 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 const COMPARED_BYTES: usize = 8 << 20;
-/// Maximum number of random keys to examine. It exceeds `MAX_STRINGS` because few keys may hold strings.
+/// Maximum number of random keys to examine. It is generous because only a few keys may hold strings.
 const MAX_DRAWS: usize = 32 * 1024;
-/// After [`UNWEIGHTED_STRINGS`], the chance of a shorter string than this can be proportional to its length.
+/// When favoring long strings, a string shorter than this is sampled with a probability roughly proportional to its
+/// length. The first [`UNWEIGHTED_STRINGS`] strings are exempt.
 const LONG_BYTES: usize = 8 * 1024;
 const UNWEIGHTED_STRINGS: usize = 1000;
-/// A length class is skipped if the sample has at least this many strings in it, and none is compressible.
+/// Writes stop compressing a *length class* (the lengths between two powers of two) if the sample has at least this
+/// many strings in that class and none is compressible.
 const SKIPPED_MIN_STRINGS: usize = 64;
 const LENGTH_CLASSES: usize = LENGTHS.end().ilog2() as usize + 1;
-/// Longer strings are never skipped, because a few compressible ones would save much.
+/// Writes always try to compress strings of at least this length, because even a few successes save a lot of memory.
 const SKIPPED_MAX_BYTES: usize = 16 * 1024;
-/// The approximate memory of [`RandomStrings`], and of the encoder of a [`Comparison`].
+/// Approximate bytes used by [`RandomStrings`]. `ENCODER_BYTES` is the same estimate for a [`Comparison`]'s encoder.
 pub(super) const WORK_BYTES: usize = 128 * 1024;
 pub(super) const ENCODER_BYTES: usize = 256 * 1024;
 /// How long to wait for a slot lock, which a script may hold for a long time.
 pub(super) const SLOT_TIMEOUT: Duration = Duration::from_millis(1);
-/// After so many timeouts, busy slots are skipped immediately.
+/// After this many lock timeouts, locked slots are skipped without waiting.
 const MAX_BLOCKED: usize = 20;
 
 pub(super) struct SampledString {
     pub text: Vec<u8>,
     shape: KeyLayout,
     stored_len: usize,
-    /// The current codec has compressed it.
+    /// Whether the string is already compressed with the current dictionary.
     is_converted: bool,
     /// The number of drawn strings that it represents.
     weight: usize,
 }
 
-/// The strings of distinct random keys of all databases, including the hidden keys of an import.
+/// Samples string values from all databases without repetition, including keys in slots that are still being imported.
 pub(super) struct RandomStrings<'k> {
     keyspace: &'k Keyspace,
     rng: fastrand::Rng,
-    /// The number of keys up to the end of each database.
+    /// Cumulative key counts, one per database.
     ends: Vec<usize>,
     draws_left: usize,
     seen: BTreeSet<u64>,
@@ -74,7 +76,8 @@ impl<'k> RandomStrings<'k> {
         RandomStrings { favors_long: true, ..self }
     }
 
-    /// Calls `pace` between locks.
+    /// Returns the next sampled string. Calls `pace` before each draw, with no slot locked, so that the caller can
+    /// throttle the work.
     pub(super) fn next(&mut self, current: &Codec, pace: &mut dyn FnMut()) -> Option<SampledString> {
         loop {
             self.draws_left = self.draws_left.checked_sub(1)?;
@@ -97,7 +100,7 @@ impl<'k> RandomStrings<'k> {
         let (string, id) = (entry.compressible()?, hash(entry.key()).wrapping_add(index as u64));
         let is_weighted = self.favors_long && self.seen.len() >= UNWEIGHTED_STRINGS;
         let weight = if is_weighted { LONG_BYTES.div_ceil(string.len()) } else { 1 };
-        // The hash decides, so that a key gets no second chance if it is drawn again.
+        // Select by key hash instead of at random, so that a rejected key is also rejected if it is drawn again.
         (id.is_multiple_of(weight as u64) && self.seen.insert(id)).then(|| SampledString {
             text: string.to_bytes().into_owned(),
             shape: KeyLayout::of(entry),
@@ -110,7 +113,7 @@ impl<'k> RandomStrings<'k> {
     }
 }
 
-/// The memory of sampled strings: as they are stored, with the current dictionary, and with a new one.
+/// The total size of the sampled strings: as stored now, with the current dictionary, and with a candidate dictionary.
 #[derive(Default)]
 pub(super) struct Comparison {
     pub stored_bytes: usize,
@@ -141,12 +144,12 @@ impl Comparison {
     }
 }
 
-/// The result of one dictionary.
+/// How well one dictionary compresses the sample.
 #[derive(Default)]
 pub(super) struct Score {
     pub bytes: usize,
     strings_by_class: [usize; LENGTH_CLASSES],
-    /// A bit for each class of lengths with a compressible string.
+    /// A bitmask of the length classes that contain at least one compressible string.
     compressible: u32,
 }
 
@@ -158,7 +161,7 @@ impl Score {
         self.compressible |= u32::from(bytes < string.shape.memory_bytes(string.text.len())) << class;
     }
 
-    /// Returns a bit for each class of lengths that writes can skip.
+    /// Returns a bitmask of the length classes that writes should not try to compress.
     pub(super) fn incompressible(&self) -> u32 {
         let classes = 0..length_class(SKIPPED_MAX_BYTES);
         let sampled = classes.filter(|class| self.strings_by_class[*class] >= SKIPPED_MIN_STRINGS);

@@ -4,26 +4,29 @@
 //! [`MIN_STRINGS`] strings. So a secret that only a few keys contain stays out of the dictionary. The trainer of the LZ4 crate
 //! has no such rule. Pieces are chosen greedily, by the frequency of the grams that the dictionary still lacks.
 //!
-//! The grams of all strings are counted, but only some strings are kept as sources of pieces. The sample grows until the table
-//! of counts is full. It is therefore largest for strings that compress well, where a rare layout matters most.
+//! Grams are counted in every sampled string, but only some strings are kept to take pieces from. Sampling stops when
+//! the gram table is full. Repetitive data fills the table slowly and so gets a larger sample, which helps because
+//! missing a rare value format costs the most when data compresses well.
 
 use crate::dictionary::{DICTIONARY_BYTES, DictionaryContent};
 use std::collections::BinaryHeap;
 
 const GRAM: usize = 8;
 const MIN_STRINGS: u16 = 8;
-/// The limits of a sample.
+/// Maximum total size of the training sample.
 pub const TRAINING_BYTES: usize = 16 << 20;
 pub(super) const TRAINING_STRINGS: usize = 8000;
-/// Up to these limits, every string is kept.
+/// Every string is kept until this many bytes, or `FIRST_STRINGS` strings, have been collected.
 const FIRST_BYTES: usize = 1 << 20;
 const FIRST_STRINGS: usize = 4000;
-/// A later string is kept if it makes one in so many of its grams frequent, up to [`KEPT_BYTES`] in total.
+/// After that, a string is kept only if it suggests a new value format: more than `1 / NEW_LAYOUT_DIVISOR` of its grams
+/// have just reached [`MIN_STRINGS`]. No more strings are kept once they total [`KEPT_BYTES`].
 const NEW_LAYOUT_DIVISOR: usize = 8;
 const KEPT_BYTES: usize = FIRST_BYTES + 4 * DICTIONARY_BYTES;
 /// Beyond this offset in a string, LZ4 cannot reach the beginning of a full dictionary.
 const FULL_REACH_BYTES: u32 = (64 * 1024 - DICTIONARY_BYTES) as u32;
-/// Grams are counted by hash. A collision can make one gram look frequent, but rarely several in a row.
+/// Minimum number of grams in a piece. Grams are counted by hash, and a collision can make one gram look frequent, but
+/// rarely several in a row.
 const MIN_PIECE_GRAMS: usize = 4;
 const MAX_PIECE_GRAMS: usize = 256;
 
@@ -59,7 +62,7 @@ impl GramCounts {
         frequent
     }
 
-    /// Whether more strings would make rare grams seem frequent.
+    /// Returns whether the table is so full that hash collisions would make rare grams seem frequent.
     fn is_full(&self) -> bool {
         self.used_cells > self.by_hash.len() / 8 * 7 || self.frequent_cells > self.by_hash.len() / 8
     }
@@ -92,7 +95,8 @@ struct Piece {
     start: u32,
 }
 
-/// Takes strings in random order. Its methods call `pace` often, with the memory that it uses.
+/// Builds a dictionary from strings, which must be added in random order. Its methods regularly call `pace` with the
+/// trainer's memory usage in bytes.
 #[derive(Default)]
 pub(super) struct Trainer {
     kept: Vec<Vec<u8>>,
@@ -120,7 +124,7 @@ impl Trainer {
 
     /// Requires: the trainer is not full.
     pub(super) fn add(&mut self, string: &[u8], pace: &mut dyn FnMut(usize)) {
-        // The rest of a string reaches little of the dictionary.
+        // Ignore the tail of a long string: from there, most of the dictionary is outside LZ4's 64 KB window.
         let string = &string[..string.len().min(DICTIONARY_BYTES)];
         self.added_bytes += string.len();
         let is_new = |counts: &mut GramCounts| counts.add(string) > string.len() / NEW_LAYOUT_DIVISOR;
@@ -136,7 +140,8 @@ impl Trainer {
     fn count_kept(&self, pace: &mut dyn FnMut(usize)) -> GramCounts {
         let cells = (self.kept_bytes.min(FIRST_BYTES) / 2).max(1 << 12).next_power_of_two();
         let memory_bytes = self.memory_bytes() + cells * size_of::<GramCount>();
-        // Memory is announced before it is allocated, or a command would evict keys for it.
+        // Report the memory before allocating it. Otherwise it would count toward `maxmemory` and could cause
+        // evictions.
         pace(memory_bytes);
         let (by_hash, shift) = (vec![GramCount::default(); cells], u64::BITS - cells.ilog2());
         let mut counts = GramCounts { by_hash, shift, strings: 0, used_cells: 0, frequent_cells: 0 };
@@ -167,7 +172,8 @@ pub fn train(strings: impl IntoIterator<Item = impl AsRef<[u8]>>) -> DictionaryC
     trainer.finish(&mut |_| ())
 }
 
-/// Calls `pace` often, with the number of pieces that it has memory for.
+/// Selects the best pieces and concatenates them into a dictionary. Regularly calls `pace` with the capacity of the
+/// candidate heap, in pieces.
 fn choose_pieces(strings: &[Vec<u8>], mut counts: GramCounts, mut pace: impl FnMut(usize)) -> Vec<u8> {
     let mut pieces = BinaryHeap::new();
     for (number, string) in (0..).zip(strings) {
@@ -180,7 +186,8 @@ fn choose_pieces(strings: &[Vec<u8>], mut counts: GramCounts, mut pace: impl FnM
     let (mut chosen, mut len) = (Vec::new(), 0);
     while let Some(piece) = pieces.pop() {
         let text = &strings[usize::from(piece.string)][piece.start as usize..][..usize::from(piece.len)];
-        // Scores only fall, so a piece that is still nearly as good as it was is among the best.
+        // Choosing a piece can only lower the scores of others. So if the top piece's recomputed score is close to its
+        // stored score, it is still among the best.
         match counts.score(text) {
             0 => {}
             score if score < piece.score - piece.score / 8 => pieces.push(Piece { score, ..piece }),
@@ -195,9 +202,9 @@ fn choose_pieces(strings: &[Vec<u8>], mut counts: GramCounts, mut pace: impl FnM
             pace(pieces.capacity());
         }
     }
-    // The encoder remembers the last place of each hash, so the best pieces come last.
+    // On a hash collision, the LZ4 encoder keeps the later dictionary position, so put the best pieces last.
     chosen.reverse();
-    // The later a piece occurs in its string, the closer it must be to the end of the dictionary.
+    // Pieces that occur late in their strings go near the end of the dictionary, to stay within LZ4's window.
     chosen.sort_by_key(|(start, _)| start.saturating_sub(FULL_REACH_BYTES));
     Vec::from_iter(chosen.into_iter().map(|(_, text)| text)).concat()
 }

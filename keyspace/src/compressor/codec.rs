@@ -68,7 +68,7 @@ impl Codec {
         result
     }
 
-    /// Returns the memory that a key with this string would take.
+    /// Returns the size in bytes of an entry that stores `text`, compressed if that is worthwhile.
     pub(crate) fn memory_bytes(&self, shape: KeyLayout, text: &[u8]) -> usize {
         self.compress(shape, text, |stored| shape.memory_bytes(stored.map_or(text, |stored| stored.0).len()))
     }

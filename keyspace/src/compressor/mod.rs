@@ -63,8 +63,8 @@ impl Compression {
         }
     }
 
-    /// Returns a number that changes whenever earlier dictionary reviews become obsolete. It is unique across
-    /// keyspaces.
+    /// Returns a counter that changes whenever the results of earlier dictionary training become obsolete. Its values
+    /// are unique across keyspaces.
     pub fn generation(&self) -> u64 {
         self.generation.load(Relaxed)
     }
@@ -75,7 +75,7 @@ impl Compression {
         self.set_dictionary(DictionaryContent::default());
     }
 
-    /// Replaces the dictionary for new strings, and discards the result of a running review.
+    /// Replaces the dictionary for new strings. A dictionary that is still being trained will not be adopted.
     pub fn set_dictionary(&self, content: DictionaryContent) {
         self.codec.store(Arc::new(Codec::new(Dictionary::new(content).unwrap_or_default())));
         self.generation.store(next_generation(), Relaxed);

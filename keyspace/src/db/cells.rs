@@ -21,7 +21,7 @@ type Group = OnceLock<Box<[Cell; GROUP]>>;
 /// The lock and the data of each partition. A cell is never freed, because threads reach it without another lock.
 #[derive(Default)]
 pub(super) struct Cells {
-    /// All cells, or none if they are in `groups`.
+    /// The cells, if they were allocated up front. Empty if `groups` is used instead.
     all: Box<[Cell]>,
     /// Groups of cells, each allocated on first use.
     groups: OnceLock<Box<[Group]>>,

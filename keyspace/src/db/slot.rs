@@ -67,7 +67,7 @@ struct SlotExtras {
     timed: Deadlines,
     /// The number of sets in `timed`.
     timed_sets: u32,
-    /// The keys of [extended streams](StreamValue::is_extended). Can contain other keys.
+    /// The keys of [extended streams](StreamValue::is_extended). May include stale keys, which are removed lazily.
     streams: BTreeSet<Box<[u8]>>,
     /// The modules whose types may occur in this slot. [`SlotData::first_of_module`] removes stale entries.
     modules: Modules,
@@ -147,7 +147,7 @@ impl SlotData {
         self.table.with_hash(hash)
     }
 
-    /// Sets the value and expiry of a key. Also returns what the key had before.
+    /// Sets the value and expiry of a key. Returns the entry and its previous value.
     ///
     /// Requires: the value is not a hash with expiring fields. Use [`SlotData::insert_entry`] for those.
     pub fn upsert(
@@ -180,8 +180,7 @@ impl SlotData {
         (entry, object.map_or(OldValue::Small, OldValue::Object))
     }
 
-    /// Returns a key. If it does not exist, creates it with `value` and without an expiry. Also returns
-    /// whether it was created.
+    /// Returns the entry for `key`, and whether it was just created. A new entry gets `value` and no expiry.
     pub fn get_or_insert_with<'v>(
         &mut self,
         key: &[u8],
@@ -278,7 +277,8 @@ impl SlotData {
         self.table.random(rng)
     }
 
-    /// Visits the part of the table that would have the keys with these ranks, if all keys were spread evenly.
+    /// Visits a sample of keys for eviction. `ranks` is a range of key indices in table order. It is mapped
+    /// proportionally onto the buckets, so the number of keys visited is approximate.
     pub(crate) fn sample(
         &mut self,
         only_expiring: bool,
@@ -329,12 +329,12 @@ impl SlotData {
         self.table.buckets_from(hash(&self.len().to_le_bytes())).flatten()
     }
 
-    /// Returns the memory of the slot. Visits all keys, so this is slow.
+    /// Returns the slot's memory usage in bytes. Visits all keys, so this is slow.
     pub fn memory_bytes(&self) -> usize {
         self.table.memory_bytes() + self.table.iter().map(Entry::memory_bytes).sum::<usize>()
     }
 
-    /// Removes and returns all keys. Side tables stay.
+    /// Removes and returns all keys. The [`SideTables`] (watching, tracking and blocked clients) are kept.
     pub fn take(&mut self) -> Table<Entry> {
         self.finish_incremental_save();
         self.expires = 0;
@@ -348,7 +348,8 @@ impl SlotData {
         mem::take(&mut self.table)
     }
 
-    /// Like [`SlotData::take`], but returns `None` if a snapshot still needs some of the keys, and has taken them over.
+    /// Like [`SlotData::take`], but if a snapshot has yet to save some of the keys, hands the table to that snapshot
+    /// and returns `None`.
     pub(crate) fn flush(&mut self) -> Option<Table<Entry>> {
         match self.take_incremental_save() {
             Some(save) => save.hand_over(self.take()),
@@ -420,7 +421,7 @@ impl SlotData {
         self.extras.as_ref().is_some_and(|extras| !extras.streams.is_empty())
     }
 
-    /// Returns the first key in the set.
+    /// Returns the first key in the index of extended streams.
     pub(crate) fn first_extended_stream(&self) -> Option<&[u8]> {
         self.extras.as_ref()?.streams.first().map(|key| &**key)
     }
@@ -491,7 +492,7 @@ fn note_module(extras: &mut Option<Box<SlotExtras>>, module: Option<Module>) {
 
 /// Snapshots of slots that are saved in several steps ([`IncrementalSave`]).
 impl SlotData {
-    /// The memory that a slot needs for a [`IncrementalSave`].
+    /// The bytes that a slot allocates for an [`IncrementalSave`].
     pub(crate) const INCREMENTAL_SAVE_BYTES: usize = crate::types::allocated(size_of::<SlotExtras>())
         + crate::types::allocated(size_of::<IncrementalSave>());
 

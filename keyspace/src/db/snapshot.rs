@@ -37,18 +37,19 @@ pub(crate) struct StepLimit {
     bytes: usize,
 }
 
-/// A slot is saved in one step if a copy of its keys needs no more memory than a [`IncrementalSave`].
+/// A slot within these limits is saved in one step, because copying its keys takes no more memory than an
+/// [`IncrementalSave`] would.
 const SMALL_SLOT: StepLimit =
     StepLimit { keys: 16, bytes: SlotData::INCREMENTAL_SAVE_BYTES + ChangeMarks::BUCKET_BYTES };
-/// What the walk saves per step.
+/// How much the snapshot thread saves each time it locks a slot.
 const WALK_STEP: StepLimit = StepLimit { keys: 64, bytes: 32 * 1024 };
 pub(crate) const EVERYTHING: StepLimit = StepLimit { keys: usize::MAX, bytes: usize::MAX };
 
 /// Receives the keys of a snapshot, from the walk and from commands.
 pub trait SlotSaver: Send + Sync {
-    /// Saves keys. The slot is locked, so this should be fast: encode small values, and clone the reference
-    /// to large ones. It is called at most once for each key, but several times for a large slot. `change` is what
-    /// happens to the keys next.
+    /// Saves keys. The slot is locked, so this should be fast: encode small values, and clone references to large ones.
+    /// Each key is passed at most once, but a large slot takes several calls. If a command triggered the save, `change`
+    /// may say what it is about to do to the key.
     fn save(&self, db: usize, slot: Slot, change: Option<Change>, entries: &mut dyn Iterator<Item = &Entry>);
 
     /// Takes over the keys of a slot that is emptied. The saver must call [`FlushedSlot::step`] until all are saved.
@@ -286,9 +287,9 @@ pub(crate) struct IncrementalSave {
     /// The database that had the keys when the snapshot began.
     db: usize,
     slot: Slot,
-    /// Keys before this position are saved. The order is that of [`Table::scan`].
+    /// Keys before this [`Table::scan`] position are already saved.
     cursor: u64,
-    /// Only for keys that exist, and are after the cursor.
+    /// Marks for the existing keys that have changed and that the cursor has not reached yet.
     marks: ChangeMarks,
 }
 
@@ -418,7 +419,7 @@ impl FlushedSlot {
         self.save.step(&self.table, WALK_STEP)
     }
 
-    /// Returns the memory that dropping the slot would free. Visits all keys.
+    /// Returns the number of bytes that dropping the slot would free. Visits all keys.
     pub fn unshared_bytes(&self) -> usize {
         self.table.memory_bytes() + self.table.iter_prefetched().map(Entry::unshared_bytes).sum::<usize>()
     }

@@ -74,7 +74,8 @@ impl SampleCursor {
         SampleCursor { position: rng.u64(..) }
     }
 
-    /// Calls `visit` for about `wanted` keys, or for all if there are no more. For `gives_up`, see [`Db::lock_unless`].
+    /// Calls `visit` for about `wanted` keys, or for every key if the population is smaller. For `gives_up`, see
+    /// [`Db::lock_unless`].
     pub(super) fn sample(
         &mut self,
         population: Population<'_>,

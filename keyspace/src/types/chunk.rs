@@ -73,12 +73,12 @@ impl Chunk {
         chunk
     }
 
-    /// Returns the bytes that the elements need.
+    /// Returns the encoded size of all elements in bytes.
     pub(super) fn byte_len(&self) -> usize {
         self.end().0.total()
     }
 
-    /// Returns the allocated memory.
+    /// Returns the size of the allocation in bytes.
     pub(super) fn capacity(&self) -> usize {
         self.bytes.len()
     }
@@ -252,7 +252,7 @@ impl Chunk {
     #[inline]
     fn extend_front(&mut self, size: Size) {
         if self.data.start < size.data || self.capacity() < (self.headers.end + size.headers) as usize {
-            // The free memory is divided so that as many elements of the average size fit as possible.
+            // Split the free space between data and headers in their current proportion, so that both run out together.
             let (capacity, needed) = (self.capacity_for(size), self.byte_len() + size.total());
             let free = (capacity - needed) as u64;
             let for_headers = free * u64::from(self.end().0.headers + size.headers) / needed as u64;
@@ -326,7 +326,7 @@ impl Chunk {
 
 // ---- Elements --------------------------------------------------------------------------------------------
 
-/// Returns the bytes that an element needs.
+/// Returns the encoded size of an element in bytes, including its header.
 #[inline]
 pub(super) fn element_len(element: Element<'_>) -> usize {
     Size::of(header_of(element)).total()

@@ -1,7 +1,7 @@
 //! Lists the content of a value, independently of its encoding. DEBUG DIGEST and `balas diff` both hash these items.
 //!
-//! They need different hash functions: DEBUG DIGEST must match Redis, while `balas diff` adds up a value that arrives in
-//! parts, and subtracts fields that have expired.
+//! Each does its own hashing. DEBUG DIGEST must match Redis, whereas `balas diff` needs an additive hash, so that it
+//! can process a value in parts and subtract expired fields.
 
 use super::ExpiringFields;
 use super::hash::Field;
@@ -11,7 +11,7 @@ use super::listpack::Element;
 use super::object::Object;
 use super::stream::{self, StreamId};
 
-/// One item of a value. Only members and fields come in no particular order.
+/// One item of a value. Members and fields are visited in unspecified order, and all other items in sequence.
 pub enum Content<'a> {
     /// A whole string.
     String(&'a [u8]),

@@ -88,7 +88,7 @@ impl Deadlines {
         }
     }
 
-    /// Returns the approximate memory.
+    /// Returns the approximate memory usage in bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
         self.0.memory_bytes()
     }

@@ -111,7 +111,7 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
         self.len() == 0
     }
 
-    /// Returns the allocated memory.
+    /// Returns the size of the allocation in bytes.
     pub(super) fn capacity(&self) -> usize {
         self.bytes.capacity()
     }
@@ -158,7 +158,7 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
         loop {
             let start = self.offset_of(&rest);
             let (headers, data) = rest.next_encoded()?;
-            // Similar keys mostly differ at the end, and this comparison needs no call of `memcmp`.
+            // Similar keys usually differ at the end, so comparing the last byte first avoids most `memcmp` calls.
             if headers[0] == header && data[..key.len()].last() == key.last() && data.starts_with(key) {
                 return Some(RecordPosition { index, bytes: start..self.offset_of(&rest) });
             }
@@ -249,7 +249,8 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
 
     /// Keeps only the records for which `keep` returns true.
     pub(super) fn retain(&mut self, mut keep: impl FnMut([Element<'_>; PARTS]) -> bool) {
-        // The records between two removed ones are copied together. The first part includes the count.
+        // Copy each run of kept records in one piece. The first run includes the count prefix, which is corrected
+        // below.
         let (mut kept, mut from) = (Vec::with_capacity(allocated(self.bytes.len())), 0);
         let (mut rest, mut len) = (self.iter(), self.len());
         while let (start, Some(record)) = (self.offset_of(&rest), rest.next()) {

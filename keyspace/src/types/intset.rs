@@ -84,7 +84,7 @@ impl Intset {
         self.bytes.len()
     }
 
-    /// Returns the allocated memory.
+    /// Returns the size of the allocation in bytes.
     pub fn capacity(&self) -> usize {
         self.bytes.capacity()
     }

@@ -194,7 +194,7 @@ impl Listpack {
         self.bytes.len()
     }
 
-    /// Returns the allocated memory.
+    /// Returns the size of the allocation in bytes.
     pub fn capacity(&self) -> usize {
         self.bytes.capacity()
     }
@@ -673,7 +673,8 @@ pub fn element_len(element: Element<'_>) -> usize {
     }
 }
 
-/// Returns the size of a backlen. The limits are one less than necessary, as in Redis 7.
+/// Returns the size of a backlen in bytes. As in Redis 7, each threshold after the first is off by one, so a length
+/// such as 16,383 takes one byte more than necessary.
 fn backlen_len(encoded_len: usize) -> usize {
     match encoded_len {
         0..=127 => 1,

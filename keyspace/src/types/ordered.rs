@@ -158,7 +158,7 @@ impl<K: Ord + Copy, V: Copy> OrderedMap<K, V> {
         }
     }
 
-    /// Returns the approximate memory.
+    /// Returns the approximate memory usage in bytes.
     pub(super) fn memory_bytes(&self) -> usize {
         match &self.root {
             Node::Leaf(items) => items.capacity() * size_of::<(K, V)>(),
@@ -169,7 +169,7 @@ impl<K: Ord + Copy, V: Copy> OrderedMap<K, V> {
         }
     }
 
-    /// Returns the memory of the nodes that no clone shares.
+    /// Returns the total size in bytes of the nodes that no clone shares.
     pub(super) fn unshared_bytes(&self) -> usize {
         self.root.unshared_bytes()
     }
@@ -431,7 +431,8 @@ impl<K: Ord + Copy, V: Copy> OrderedMap<K, V> {
         });
     }
 
-    /// Moves the leaf that contains a rank, and the branches that begin with this leaf. Returns the rank to continue with.
+    /// Defragments the leaf that contains `rank`, and any branch nodes whose leftmost leaf it is. Returns the rank to
+    /// resume from, or `None` at the end.
     pub(crate) fn defragment_leaf(&mut self, defragmenter: &mut Defragmenter, rank: usize) -> Option<usize> {
         Some(rank + self.root.defragment(defragmenter, rank)?).filter(|&next| next < self.len)
     }

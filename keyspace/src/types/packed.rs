@@ -11,10 +11,9 @@
 //! A tag is one byte of a record's hash. A lookup compares tags first, so it rarely reads a non-matching record. A
 //! change rewrites the whole bucket.
 //!
-//! The table uses linear hashing, like [`crate::table`], with the same cursors for scans: it grows by one
-//! bucket at a time, so an insertion is never slow. It grows if there are too many records, or too many
-//! bytes. So there are few other records in the bucket of a large record, and changes of small ones stay
-//! fast.
+//! Like [`crate::table`], the table uses linear hashing, with the same scan cursors. It grows by one bucket at a time,
+//! so no insertion is slow. It grows when either the record count or the total size is too high. The size limit means
+//! that few small records share a bucket with a large one, so changing a small record rarely copies much.
 
 mod builder;
 
@@ -263,7 +262,7 @@ impl<const PARTS: usize> PackedTable<PARTS> {
         self.len == 0
     }
 
-    /// Returns the memory of the table and its records.
+    /// Returns the size of the table and its records in bytes.
     pub(super) fn memory_bytes(&self) -> usize {
         self.allocated_bytes + self.buckets.memory_bytes()
     }
@@ -469,7 +468,8 @@ impl<const PARTS: usize> PackedTable<PARTS> {
                 return block.iter().nth(place).map(|(_, _, parts)| parts);
             }
         }
-        // With large records, nearly all buckets can be empty. Then select by index.
+        // With large records, nearly all buckets can be empty, so sampling may keep failing. Fall back to a linear
+        // scan.
         self.iter().nth(rng.usize(..self.len.max(1)))
     }
 }

@@ -78,7 +78,7 @@ impl<T, const SIZE: usize> Segments<T, SIZE> {
         self.first.iter().chain(self.rest.iter().flat_map(|segment| &segment.0))
     }
 
-    /// Returns the array's own memory, excluding allocations owned by its items.
+    /// Returns the size of the array in bytes, excluding allocations owned by its items.
     pub(super) fn memory_bytes(&self) -> usize {
         const HEAD: usize = size_of::<usize>() + size_of::<Vec<u8>>();
         (self.first.capacity() + self.rest.len() * SIZE) * size_of::<T>()
@@ -86,7 +86,7 @@ impl<T, const SIZE: usize> Segments<T, SIZE> {
             + self.rest.len() * HEAD
     }
 
-    /// Returns the memory of the segments that no clone shares, with `item_bytes` for each of their items.
+    /// Returns the size in bytes of the segments that no clone shares, plus `item_bytes` for each of their items.
     pub(super) fn unshared_bytes(&self, item_bytes: impl Fn(&T) -> usize) -> usize {
         let later = self.rest.iter().filter(|segment| segment.is_unique()).map(|segment| &segment.0);
         let bytes =

@@ -26,11 +26,11 @@ pub trait ValueType: Clone + Debug + Default {
         self.len() == 0
     }
 
-    /// Returns the approximate memory of the value. For large values, it may be estimated from a sample.
+    /// Returns the value's approximate memory usage in bytes. For large values, it may be estimated from a sample.
     fn memory_bytes(&self) -> usize;
 
-    /// Returns the memory that dropping the value would free, which excludes parts shared with clones. Visits all
-    /// parts.
+    /// Returns the number of bytes that dropping the value would free, which excludes parts shared with clones. Visits
+    /// all parts.
     fn unshared_bytes(&self) -> usize;
 
     /// Returns the approximate number of allocations. If there are many, the value is freed in the background.

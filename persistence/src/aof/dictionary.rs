@@ -7,7 +7,7 @@
 use keyspace::compression::DictionaryContent;
 
 const PREFIX: &str = "#balas-dictionary:";
-/// Redis reads annotations of up to 1,023 bytes.
+/// Dictionary bytes per annotation. In hex, they must fit Redis' limit of 1,023 bytes per annotation.
 const PART_BYTES: usize = 480;
 
 /// Appends the annotations for a dictionary.
@@ -28,7 +28,7 @@ pub struct DictionaryReader {
 }
 
 impl DictionaryReader {
-    /// Takes any annotation, and returns a dictionary after its last part.
+    /// Processes one annotation, ignoring unrelated ones. Returns the dictionary once its last part has been read.
     pub fn read(&mut self, line: &[u8]) -> Option<DictionaryContent> {
         let mut words = str::from_utf8(line.strip_prefix(PREFIX.as_bytes())?).ok()?.split_ascii_whitespace();
         let (offset, len): (usize, usize) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);

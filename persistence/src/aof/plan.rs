@@ -62,7 +62,8 @@ impl fmt::Display for PlanError {
 
 impl std::error::Error for PlanError {}
 
-/// Reads the manifest and checks which files exist. Changes nothing, except if [`LoadPlan::was_upgraded`] is true.
+/// Reads the manifest and checks that its files exist. The only change it may make on disk is to upgrade a single-file
+/// AOF (see [`LoadPlan::was_upgraded`]).
 pub fn plan(storage: &impl Storage, names: &AofNames) -> Result<LoadPlan, PlanError> {
     let mut unlisted = Vec::new();
     let mut manifest = match read_manifest(storage, names)? {

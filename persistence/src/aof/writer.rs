@@ -1,4 +1,5 @@
-//! Writes the AOF, and replaces its files after a rewrite.
+//! Writes the AOF, and replaces its files after a rewrite. An AOF consists of a *base* snapshot and *increments*
+//! (Redis' INCR files), which hold the later commands.
 //!
 //! ```text
 //!  rotate           sync the old increment ▶ create a new one ▶ add it to the manifest ▶ write to it
@@ -65,12 +66,13 @@ impl<F: StorageFile> BackgroundSync<F> {
     }
 }
 
-/// The end of a rewrite: the new base replaces the older files. It does not touch the contents of the current increment.
+/// The final step of a rewrite, which replaces the older files with the new base. It leaves the current increment's
+/// contents alone, so it can run on another thread while writes continue.
 pub struct BaseSwitch<S> {
     storage: S,
     names: AofNames,
     manifest: Manifest,
-    /// The increment has its temporary name.
+    /// Whether the increment still has its temporary name, because the AOF has had no base so far.
     is_waiting: bool,
     /// The manifest on disk names the new base.
     is_saved: bool,

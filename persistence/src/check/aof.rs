@@ -1,4 +1,4 @@
-//! `redis-check-aof`.
+//! `redis-check-aof`: validates the syntax of AOF files, and can truncate them at the first error or at a timestamp.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};
@@ -17,6 +17,7 @@ const MAX_ANNOTATION: u64 = 1023;
 /// The minimum length of an RDB preamble.
 const MIN_RDB_BYTES: usize = 8;
 
+/// What `redis-check-aof` was asked to do.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AofMode {
     Check,
@@ -56,8 +57,11 @@ pub fn check_aof_command(
     check_aof(path, mode, now_ms, input, out)
 }
 
-/// Checks a manifest with all its files, or a single-file AOF from Redis 6 or older. Returns the exit code. With
-/// [`AofMode::Fix`], the user's confirmation is read from `input`.
+/// Checks the AOF at `path`, and returns the exit code. If `path` is a manifest, checks the base and INCR files that it
+/// lists. Any other file is checked on its own, whichever version wrote it, and may have an RDB preamble.
+///
+/// Depending on `mode`, the last file may also be truncated. [`AofMode::Fix`] first reads the user's confirmation from
+/// `input`.
 pub fn check_aof(
     path: &str,
     mode: AofMode,
@@ -86,6 +90,7 @@ impl From<io::Error> for CheckError {
     }
 }
 
+/// The result for a file that passed the check or was truncated successfully.
 enum Outcome {
     Valid,
     Empty,
@@ -93,12 +98,13 @@ enum Outcome {
     TruncatedToTimestamp,
 }
 
+/// The state of one `redis-check-aof` run.
 struct Check<'a> {
     mode: AofMode,
     now_ms: i64,
     input: &'a mut dyn BufRead,
     out: &'a mut dyn Write,
-    /// The current line, counted through all files.
+    /// The current line number. It is not reset between files.
     line: u64,
 }
 
@@ -202,7 +208,7 @@ impl Check<'_> {
         }
         let start = if preamble { self.preamble(path, &file)? } else { 0 };
         file.seek(SeekFrom::Start(start))?;
-        // A running server may be appending.
+        // Read no further than the size measured above, because a running server may be appending to the file.
         let input = BufReader::new((&file).take(size.saturating_sub(start)));
         let mut scanner = Scanner { input, offset: start, last_at: start, line: self.line };
         let result = scanner.run(self.timestamp());
@@ -379,7 +385,7 @@ fn is_rdb(file: &mut dyn BufRead) -> io::Result<bool> {
 struct Scanner<R> {
     input: R,
     offset: u64,
-    /// The start of the last line or argument.
+    /// The file offset of the most recently read line or argument, for error messages.
     last_at: u64,
     line: u64,
 }
@@ -403,7 +409,8 @@ enum ScanError {
     At { at: u64, text: String },
 }
 
-/// The reason why a command could not be read. `None` if the file ends inside it, which prints no message.
+/// Why a command could not be read. `None` means that the file ends exactly where a `$` length line should begin. A
+/// file that ends anywhere else in a command produces a [`ScanError`].
 type ReadFailure = Option<ScanError>;
 
 impl<R: BufRead> Scanner<R> {

@@ -22,7 +22,7 @@ pub(super) struct Incompatibilities {
     modules: Vec<String>,
     /// The first key of each module type that Balas supports.
     module_keys: Vec<(Module, Vec<u8>)>,
-    /// The first key that uses each dialect-specific feature.
+    /// For each feature that only some server versions support, the first key that uses it.
     features: Vec<(&'static Feature, Vec<u8>)>,
     /// The first function library that Redis cannot load.
     valkey_library: Option<Vec<u8>>,
@@ -79,7 +79,8 @@ impl Incompatibilities {
         self.unsupported.is_empty()
     }
 
-    /// Prints a line for Balas and for each stock server. `written_in` is the dialect of the dump's header.
+    /// Prints whether Balas and each Redis or Valkey version can load the dump. `written_in` is the format version in
+    /// the dump's header, and `producer` is the server that wrote it.
     pub(super) fn print(
         &self,
         written_in: Dialect,

@@ -14,9 +14,10 @@ use crate::rdb::{Checksum, Event, RdbError, ReadOptions, ReadPhase, Reader};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RdbMode {
-    /// `redis-check-rdb`: whether the file is valid.
+    /// `redis-check-rdb`: checks only that the file is valid.
     Validity,
-    /// `balas check-rdb`: also to which servers it can move. The check fails if Balas is not among them. Accepts gzip.
+    /// `balas check-rdb`: also reports which servers can load the file, and fails if Balas cannot. Accepts gzipped
+    /// files.
     Destinations,
 }
 
@@ -54,7 +55,7 @@ pub fn check_rdb(path: &Path, mode: RdbMode, now_ms: i64, out: &mut dyn Write) -
         None => Box::new(&file),
     };
     let mut head = Vec::new();
-    // The check reports a file that cannot be read.
+    // Ignore a read error here. The checker below will run into it again and report it.
     let _ = input.by_ref().take(gzip::MAGIC.len() as u64).read_to_end(&mut head);
     let is_gzipped = mode == RdbMode::Destinations && head == gzip::MAGIC;
     let input = io::Cursor::new(head).chain(input);

@@ -122,8 +122,9 @@ impl WordList {
         self.changing(terms.iter().map(|term| [term.clone(), Vec::new()]), adds)
     }
 
-    /// Returns the edits that add or remove `pairs`. A part is rewritten even if its contents stay the same: its
-    /// current version may not have reached a majority, and could lose to another such version.
+    /// Returns the edits that add or remove `pairs`, and the number of pairs changed. Each affected part gets a new
+    /// version even if its contents stay the same, because the current version may not have reached a majority of nodes
+    /// and could still be overwritten by a concurrent edit.
     fn changing(&self, pairs: impl Iterator<Item = Pair>, adds: bool) -> Option<(Vec<Edit>, usize)> {
         let (mut parts, mut count) = (BTreeMap::new(), 0);
         for pair in pairs.filter(|pair| adds || self.parts.contains_key(&part_of(&pair[0]))) {

@@ -27,7 +27,8 @@ impl Dialect {
         }
     }
 
-    /// Returns the dialect for a value's payload: `self`, or `reader` if that server would crash on `self`'s backlens.
+    /// Chooses the dialect for a value's DUMP payload. Returns `reader` if that server would crash on the backlens that
+    /// `self` writes for this value, and `self` otherwise.
     pub fn safe_for(self, reader: Dialect, value: &ValueRef<'_>) -> Dialect {
         if self.backlens() != reader.backlens() && depends_on_reader(value) { reader } else { self }
     }

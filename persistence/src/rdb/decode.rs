@@ -1,4 +1,4 @@
-//! Finds the [codec](super::types) for a value in an RDB file.
+//! Decodes a value from an RDB file by dispatching to the [codec](super::types) for its type.
 
 use std::io::Read;
 

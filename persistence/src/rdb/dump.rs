@@ -109,7 +109,8 @@ pub fn version_of(payload: &[u8]) -> Option<Dialect> {
 /// Returns the payload without its footer, and its dialect. Returns `None` if the version or the checksum is wrong.
 pub(super) fn check_footer(payload: &[u8]) -> Option<(&[u8], Dialect)> {
     let (body, dialect, checksum) = split_footer(payload)?;
-    // Redis 8 leaves the checksum out in an atomic migration, and the target passes these payloads on to its replicas.
+    // During an atomic slot migration, Redis 8 sends payloads with a zero checksum, and the target forwards them to its
+    // replicas. Accept those too.
     let is_left_out = checksum == [0; 8] && dialect.fork() == Some(Fork::Redis);
     (is_left_out || checksum == crc64(0, &payload[..payload.len() - 8]).to_le_bytes())
         .then_some((body, dialect))
@@ -122,7 +123,8 @@ fn split_footer(payload: &[u8]) -> Option<(&[u8], Dialect, &[u8])> {
     Some((body, Dialect::of_version(u16::from_le_bytes(*version).into())?, checksum))
 }
 
-/// Decodes a type and a value. Like Redis, ignores any bytes after the value, except for a supplement.
+/// Decodes a type byte and a value. Like Redis, ignores any trailing bytes, unless they are a *supplement*: extra state
+/// that Balas appends to a value.
 fn decode(body: &[u8], dialect: Dialect, limits: &Limits) -> Result<Value, RdbError> {
     let mut input = Input::with_buffer(body, body.len());
     let kind = input.u8()?;

@@ -58,7 +58,7 @@ impl Default for EncodeOptions {
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Encoder {
     options: EncodeOptions,
-    /// Overrides the dialect's backlen format.
+    /// Overrides the dialect's format for *backlens*, the lengths that follow listpack elements.
     backlens: Option<Backlens>,
 }
 

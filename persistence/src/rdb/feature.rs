@@ -1,5 +1,5 @@
-//! Value features that only some dialects support. The [codecs](super::types) declare them, and these declarations
-//! determine the dialect used for each file and peer.
+//! Value features that only some dialects (groups of Redis or Valkey versions) support. The [codecs](super::types)
+//! declare them, and these declarations determine the dialect used for each file and peer.
 
 use keyspace::{Keyspace, Object, Type, ValueRef, with_type, with_value};
 use std::fmt::Display;
@@ -126,8 +126,8 @@ impl Dialect {
             .unwrap_or(self)
     }
 
-    /// Returns the oldest dialect that preserves all `features` that a peer of this dialect supports. Returns `None` if
-    /// the peer cannot read the data.
+    /// Chooses the dialect in which to send data to a peer of dialect `self`: the oldest one that loses none of the
+    /// `features` supported by the peer. Returns `None` if the peer cannot store the data.
     pub fn form_for(self, features: Features) -> Option<Dialect> {
         let oldest = if self == Dialect::Redis70 { self } else { Dialect::Redis72 };
         let mut forms = Dialect::ALL.into_iter().filter(|&form| form.reads(oldest) && self.reads(form));

@@ -9,7 +9,7 @@ use super::error::RdbError;
 use super::format::opcode;
 use super::input::Input;
 
-/// Serializes the code of libraries, in the oldest dialect.
+/// Serializes the source code of function libraries, in the Redis 7.0 format.
 pub fn dump<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     let dialect = Dialect::Redis70;
     let encoder = Encoder::new(EncodeOptions { dialect, ..EncodeOptions::default() });
@@ -22,7 +22,8 @@ pub fn dump<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     payload
 }
 
-/// Returns the libraries of a valid payload in the oldest dialect, or `None` if it has that dialect already.
+/// Returns a copy of the payload with Redis 7.0's RDB version. Returns `None` if the footer is invalid or Redis 7.0
+/// already accepts it.
 pub fn in_oldest_dialect(payload: &[u8]) -> Option<Vec<u8>> {
     let (body, _) = check_footer(payload).filter(|(_, dialect)| *dialect != Dialect::Redis70)?;
     let mut oldest = body.to_vec();

@@ -38,7 +38,7 @@ pub fn needs_server_global(code: &[u8]) -> bool {
             b"server" if declared_in.is_none() && !matches!(before, b"." | b":") => {
                 let is_assigned = token(at + 1) == b"=";
                 if is_declaring {
-                    // The value of `local server = server` is the global.
+                    // In `local server = server`, the right side still refers to the global.
                     declared_in = (!is_assigned || token(at + 2) != b"server").then_some(blocks.len());
                 } else if !is_assigned && (open_functions == 0 || token(at + 2) == b"register_function") {
                     return true;

@@ -3,7 +3,7 @@
 //! ```text
 //!  keyspace ──▶ Encoder (entry ▶ bytes, in any thread) ──▶ Writer (header … chunks … checksum) ──▶ file, socket
 //!  keyspace ◀── Sink ◀── load ◀── Reader (bytes ▶ events)  ◀───────────────────────────────────── file, socket
-//!  RESTORE  ◀── RawForm ◀── Scanner (bytes ▶ keys with encoded values) ◀──────────────────────── file, socket
+//!  RESTORE  ◀── RawEncoding ◀── Scanner (bytes ▶ keys with encoded values) ◀──────────────────── file, socket
 //! ```
 //!
 //! **Invariant:** damaged or malicious input cannot cause a panic or a huge allocation. Memory for a string is

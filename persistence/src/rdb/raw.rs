@@ -1,5 +1,6 @@
 //! Validates the encoded values that a [`Scanner`](super::Scanner) returns, and converts them for another server: into
-//! a RESTORE payload, or into commands that rebuild a large collection.
+//! a RESTORE payload, or into commands that rebuild a large collection. A `supplement` is extra value state that only
+//! Balas reads, and is usually empty.
 
 use std::io::{self, Read, Write};
 
@@ -44,7 +45,7 @@ pub struct RawEncoding {
 /// The memory that a key needs.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Footprint {
-    /// The memory used in Balas.
+    /// The key's size in bytes when stored in Balas.
     pub bytes: u64,
     /// The number of elements outside listpacks and intsets. Other servers allocate each of them separately.
     pub unpacked_elements: u64,

@@ -172,9 +172,9 @@ pub struct Reader<'r> {
     version: u32,
     /// The oldest dialect that has this version.
     dialect: Dialect,
-    /// The dialect that an AUX field has named.
+    /// The dialect of the server that wrote the file, from its `redis-ver` or `valkey-ver` AUX field.
     producer: Option<Dialect>,
-    /// The file has an opcode of Redis Enterprise, which stock servers reject.
+    /// Whether the file has a Redis Enterprise opcode, which open-source Redis and Valkey reject.
     pub(crate) has_enterprise_opcode: bool,
     doing: ReadPhase,
     /// The key and the type of the value that is being read.

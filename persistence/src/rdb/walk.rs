@@ -14,7 +14,7 @@ pub(super) enum Field {
     Len,
     String,
     Bytes(u64),
-    /// A length byte and text, or one of three bytes for special scores.
+    /// A score: a length byte and decimal text, or a single byte (253 to 255) for NaN or an infinity.
     TextDouble,
 }
 

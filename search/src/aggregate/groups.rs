@@ -71,7 +71,7 @@ impl<'a> Groups<'a> {
         Ok(())
     }
 
-    /// Adds the groups of a shard.
+    /// Merges one shard's partial result. Each row of `part` holds a group's keys and reducer states.
     pub(super) fn merge(&mut self, mut part: Rows, deadline: &Deadline<'_>) -> Result<(), Error> {
         let Grouping { keys, reducers } = self.grouping;
         while let Some(mut row) = part.pop(keys.len() + reducers.len(), deadline)? {

@@ -219,7 +219,8 @@ impl HybridSearch {
         }
     }
 
-    /// Ranks the hits of both searches, and returns the arguments of the aggregation that makes the result.
+    /// Merges the hits of both searches into one ranking. Returns FT.AGGREGATE arguments that run the rest of the
+    /// command on the ranked keys.
     pub fn fuse(&self, pages: &[Hits; 2], is_timed_out: &dyn Fn() -> bool) -> Result<ArgVec, Error> {
         let deadline = &Deadline::new(is_timed_out);
         let mut by_key = BTreeMap::new();

@@ -18,8 +18,8 @@ use crate::words;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-/// Looks up a key and, if it exists, passes its value to a callback. The flag is set if the key may have changed since
-/// it was indexed.
+/// Looks up a key and, if it exists, passes its value to a callback. The callback's `bool` argument is true if the key
+/// may have changed since it was indexed.
 pub(super) type KeyReader<'a> = &'a dyn Fn(&[u8], &mut dyn FnMut(Source<'_>, bool)) -> Result<(), Error>;
 
 /// A column value that is available without reading the key.
@@ -60,7 +60,8 @@ pub(super) struct Inputs {
     pub from_index: Vec<(usize, IndexSource)>,
     /// Sorted by the point at which the pipeline first needs them.
     pub from_key: Vec<KeyInput>,
-    /// The indexed fields that the whole pipeline reads, even if this round runs only part of the pipeline.
+    /// The indexed fields that the whole pipeline reads. If the aggregation queries the shards in two rounds, this
+    /// covers both.
     pub fields: FieldSet,
     pub has_score: bool,
     /// The three scores and the rank that FT.HYBRID has given each key.
@@ -84,7 +85,7 @@ impl Inputs {
         }
     }
 
-    /// Returns the inputs from the key that the first stage needs.
+    /// Returns the entries of `from_key` that the first stage needs.
     pub(super) fn early(&self) -> &[KeyInput] {
         &self.from_key[..self.from_key.partition_point(|input| input.need.stage == 0)]
     }

@@ -5,7 +5,8 @@
 //!  matches ─▶ inputs ─▶ first stage ─▶ Rows ─▶ merge ─▶ other stages ─▶ Table ─▶ reply
 //! ```
 //!
-//! A stage is any number of APPLY and FILTER, and then one GROUPBY, SORTBY or LIMIT.
+//! A *stage* is any number of APPLY and FILTER steps, followed by one GROUPBY, SORTBY or LIMIT. An aggregation may
+//! query the shards in two *rounds*: the first selects documents, and the second loads them.
 
 mod rows;
 mod top;

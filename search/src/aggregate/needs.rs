@@ -23,7 +23,7 @@ pub(super) fn of_columns(stages: &[Stage], is_in_reply: impl Fn(usize) -> bool) 
             let (Step::Apply(expression, _) | Step::Filter(expression)) = step;
             note(&expression.columns(), now);
             match step {
-                // A later load would overwrite the result.
+                // APPLY's target column counts as a use, because loading it later would overwrite the result.
                 Step::Apply(_, column) => note(&[*column], now),
                 Step::Filter(_) if now.stage == 0 => now.step = at + 1,
                 Step::Filter(_) => {}

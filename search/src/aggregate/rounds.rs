@@ -144,7 +144,8 @@ impl Aggregation {
         })
     }
 
-    /// Runs the other stages on the results of both rounds. Returns `None` if a write between them may have changed the selection.
+    /// Runs the remaining stages on the results of both rounds. Returns `None` if a write between the rounds may have
+    /// changed which rows are selected.
     pub fn finish_rounds(
         &self,
         rounds: RoundPlan,

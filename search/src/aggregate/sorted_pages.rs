@@ -1,8 +1,8 @@
 //! The pages of a sorted cursor.
 //!
-//! The first round sorts and filters, and the cursor *keeps* the columns used for that. For each page, the shards only
-//! load the documents. The client's node then restores the kept values and runs the *late* steps, which compute the
-//! other columns.
+//! A sorted cursor queries the shards in two rounds. The first round sorts and filters, and the cursor *keeps* the
+//! columns used for that. The second round is repeated for each page, and only loads the documents. The client's node
+//! then restores the kept values and runs the *late* steps, which compute the other columns.
 
 use super::rows::Rows;
 use super::stage::Step;
@@ -21,7 +21,7 @@ impl Aggregation {
         }
     }
 
-    /// Makes rows from the results of both rounds. `selected` has the rows whose references were loaded.
+    /// Builds a page from its first-round rows (`selected`) and the documents loaded for them (`loaded`).
     ///
     /// A failing APPLY is an error only while the cursor is being opened (`is_opening`). Later, its property is omitted
     /// instead, because a write may have caused the failure.

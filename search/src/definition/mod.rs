@@ -184,7 +184,7 @@ impl Definition {
         self.key_type
     }
 
-    /// Without prefixes, an index covers all keys.
+    /// Returns the key prefixes that the index covers. An empty list means all keys.
     pub fn prefixes(&self) -> &[Vec<u8>] {
         &self.prefixes
     }

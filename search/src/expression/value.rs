@@ -168,7 +168,7 @@ impl From<json::View<'_>> for Value {
     }
 }
 
-/// Orders by kind first, and converts nothing. NaN is the greatest number.
+/// Orders by type first, without converting between strings and numbers. NaN is the greatest number.
 impl Ord for Value {
     fn cmp(&self, other: &Value) -> Ordering {
         match (self, other) {

@@ -1,5 +1,5 @@
-//! Converts a document's values to segments, numbers and vectors. Analysis does not modify the index, so it can fail
-//! safely and needs no lock.
+//! Converts a document's values to numbers, vectors and single-document segments of the inverted index. Analysis does
+//! not modify the index, so it can fail safely and needs no lock.
 
 use super::Index;
 use super::summaries::{GAP, TextHead, TextSummary};
@@ -35,12 +35,12 @@ pub(super) enum Value {
     },
     /// The numbers, and the [rounding error](expression::Value::rest) of the first one.
     Numbers(Vec<f64>, Option<i16>),
-    /// Without duplicates.
+    /// The field's distinct vectors.
     Vectors(Vec<Vector>),
 }
 
 pub(super) struct Content {
-    /// In the order of the schema.
+    /// One value per field, in schema order.
     pub values: Vec<Value>,
     pub score: f64,
     pub payload: Option<SmallBytes>,

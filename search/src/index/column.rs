@@ -95,13 +95,13 @@ impl Column {
         Column { vectors, missing, ..Column::default() }
     }
 
-    /// Returns the memory used to look up documents by value, excluding vectors.
+    /// Returns the size of the structures that look up documents by value, excluding vectors.
     pub(super) fn inverted_bytes(&self) -> usize {
         let missing = self.missing.as_deref().map_or(0, DocSet::memory_bytes);
         self.terms.memory_bytes() + self.order.memory_bytes() + missing
     }
 
-    /// Returns the memory used to look up values by document.
+    /// Returns the size of the structures that look up values by document.
     pub(super) fn document_bytes(&self) -> usize {
         let strings = self.summaries.memory_bytes() + self.sort_texts.memory_bytes() + self.sort_text_bytes;
         strings + self.numbers.memory_bytes() + self.rests.memory_bytes() + self.vector_ids.memory_bytes()
@@ -160,7 +160,7 @@ impl Column {
         }
     }
 
-    /// Returns the keys of a document in `order`.
+    /// Returns the sort keys under which a document is stored in `order`.
     fn keys(&self, doc: DocId) -> Vec<u64> {
         self.sort_texts
             .get(doc)
@@ -184,7 +184,8 @@ impl Column {
         }
     }
 
-    /// A vector that is removed and added again keeps its node in the graph.
+    /// Replaces a document's vectors. An unchanged vector keeps its HNSW node, even though it is removed and added
+    /// again.
     fn set_vectors(&mut self, doc: DocId, new: Vec<Vector>) {
         let Some(vectors) = &mut self.vectors else { return };
         self.vector_ids.of(doc).iter().for_each(|&id| vectors.remove(doc, id));

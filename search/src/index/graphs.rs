@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 impl Index {
     /// Returns the schema position, graph ID and vectors of each HNSW field. The ID hashes the parameters that the
-    /// graph depends on, because the AOF may redefine the index.
+    /// graph depends on, so a saved graph is not reused if a command in the AOF redefines the index with other
+    /// parameters.
     fn graphs(&self) -> impl Iterator<Item = (usize, u64, &Vectors)> {
         self.definition.fields.iter().enumerate().filter_map(|(at, field)| {
             let FieldKind::Vector { space, hnsw: Some(hnsw), .. } = &field.kind else { return None };

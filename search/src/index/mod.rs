@@ -50,7 +50,7 @@ pub struct Index {
     seed: u64,
     hasher: FixedState,
     records: Records,
-    /// In the order of the schema.
+    /// One column per field, in schema order.
     columns: Vec<Arc<Column>>,
     /// The cumulative counters for additions and failures.
     history: Stats,
@@ -166,12 +166,13 @@ impl Index {
         self.all_vectors_mut().any(Vectors::update_graph)
     }
 
-    /// Returns the memory that [`Index::update_graph`] will free, including what was shared with hashes.
+    /// Returns the number of bytes that [`Index::update_graph`] will free by dropping removed vectors, including
+    /// vectors that shared their memory with a hash value.
     pub fn orphan_bytes(&self) -> usize {
         self.all_vectors().map(Vectors::orphan_bytes).sum()
     }
 
-    /// Returns the memory that removed documents still take in segments.
+    /// Returns the number of bytes that removed documents still occupy in the inverted indexes.
     pub fn dead_bytes(&self) -> usize {
         self.columns.iter().map(|column| column.terms.dead_bytes()).sum()
     }
@@ -192,7 +193,7 @@ impl Index {
         self.all_vectors().map(Vectors::unlinked).sum()
     }
 
-    /// Returns the memory of the vectors that are shared with their hashes.
+    /// Returns the total size of the vectors that share their memory with a hash value in the keyspace.
     pub fn shared_bytes(&self) -> usize {
         self.all_vectors().map(Vectors::shared_bytes).sum()
     }
@@ -246,7 +247,7 @@ impl Index {
         }
     }
 
-    /// Estimates the index's memory usage, excluding vectors that are shared with their hashes.
+    /// Estimates the index's memory usage, excluding vectors that share their memory with a hash value in the keyspace.
     pub fn memory_bytes(&self) -> usize {
         self.document_bytes() + self.inverted_bytes() + self.vector_bytes()
     }

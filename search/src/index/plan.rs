@@ -45,8 +45,8 @@ pub(super) struct Plan<'a> {
     pub size: usize,
     /// The number of posting lists in this subtree.
     pub lists: usize,
-    /// This node's own matches. Saved only if positions or scores are needed, and its posting lists may contain
-    /// documents that match the query but not this node.
+    /// The documents that match this node. When computing positions or scores, this set filters out documents that are
+    /// in the node's posting lists but match the query only through another node. `None` if no such filter is needed.
     pub matches: Option<DocSet>,
     /// The query leaf from which this node was built.
     pub condition: Option<&'a Node>,
@@ -83,7 +83,8 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Removes the required ranges with at least `size` values, for a caller that tests few documents.
+    /// Removes and returns the required range conditions that cover at least `size` values. A caller that examines few
+    /// documents can test those conditions more cheaply itself.
     pub(super) fn take_ranges(&mut self, size: usize) -> Vec<Ranges<'a>> {
         match std::mem::replace(&mut self.step, Step::And) {
             Step::Ranges(ranges) if ranges.size >= size => return vec![ranges],

@@ -31,7 +31,7 @@ pub(super) struct Records {
     /// Document scores that differ from the index's default.
     pub scores: Slab<f64>,
     pub payloads: Slab<SmallBytes>,
-    /// The memory of long keys and payloads.
+    /// The total size of the keys and payloads that are too long to be stored inline.
     pub heap_bytes: usize,
 }
 

@@ -117,7 +117,7 @@ impl Search<'_> {
         })
     }
 
-    /// Adds an indented line for each part with a score.
+    /// Adds an indented line for each plan node that contributes to the score.
     fn explain_part(
         &self,
         plan: &Plan<'_>,

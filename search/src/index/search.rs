@@ -25,7 +25,8 @@ const RANK_COST: usize = 4;
 /// The cost of reading a key, in deadline work units.
 const READ_WORK: usize = 64;
 
-/// Reads a key. SORTBY needs that for strings that are not SORTABLE.
+/// Reads a document from the keyspace by its key. SORTBY uses it for strings that are not SORTABLE, because the index
+/// stores only their prefixes.
 pub type DocumentReader<'a> = &'a dyn Fn(&[u8]) -> Option<Document>;
 
 impl Index {
@@ -154,7 +155,8 @@ impl<'a> Search<'a> {
                 first_of(&mut sorted)
             };
         }
-        // If no document has text, all have the same length and score.
+        // `by_length` has the requested order if shorter documents always score higher. It also does if no document has
+        // text, because then all lengths and scores are equal.
         let prefers_short = !self.is_scored
             || matches!((&self.plan.step, &request.scorer), (Step::All, Scorer::Bm25Std))
                 && index.records.scores.len() == 0

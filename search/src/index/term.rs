@@ -11,7 +11,7 @@ const SEEK_COST: usize = 32;
 #[derive(Clone, Copy)]
 pub(super) struct FieldList<'a> {
     pub list: List<'a>,
-    /// The number of the TEXT field. `None` for a tag.
+    /// The field's index among the schema's TEXT fields. `None` for a tag.
     pub field: Option<u8>,
     pub weight: f64,
     /// Whether the query names this field. Only those fields decide a match, but scoring uses the frequencies in all
@@ -21,9 +21,9 @@ pub(super) struct FieldList<'a> {
 
 /// A term for scoring: one word or tag, or all words with the same stem or sound.
 pub(super) struct Term<'a> {
-    /// In the order of their fields.
+    /// The term's posting lists, sorted by field.
     pub lists: Vec<FieldList<'a>>,
-    /// No document is live in two of the lists.
+    /// Whether each document appears in at most one of the lists, not counting removed entries.
     pub is_disjoint: bool,
     /// The number of documents in the index that contain the term. Set by [`Term::find`] when scoring.
     pub doc_count: usize,

@@ -1,7 +1,8 @@
 //! The inverted index of a TEXT or TAG field.
 //!
-//! Each new value starts as its own segment, and segments of similar size are merged. Removing a document only clears a
-//! bit.
+//! The index consists of *segments*: immutable dictionaries of terms and their posting lists. Each new value starts as
+//! its own segment, and segments of similar size are merged. Removing a document only takes it out of the segment's set
+//! of *live* documents.
 //!
 //! **Invariant:** a document is live in at most one segment.
 
@@ -42,7 +43,7 @@ impl InvertedIndex {
         self.parts.iter().map(LiveSegment::memory_bytes).sum()
     }
 
-    /// Returns an estimate of the memory of removed documents.
+    /// Estimates the number of bytes that removed documents still occupy.
     pub(crate) fn dead_bytes(&self) -> usize {
         self.parts.iter().map(LiveSegment::dead_bytes).sum()
     }

@@ -26,7 +26,7 @@ impl LiveSegment {
         self.live_weight == self.weight
     }
 
-    /// Returns a term with its list.
+    /// Returns the text and posting list of the term at index `number`.
     #[inline]
     pub(super) fn entry(&self, number: usize) -> (&[u8], List<'_>) {
         let (term, bytes) = self.segment.entry(number);
@@ -44,7 +44,7 @@ impl LiveSegment {
         PART_BYTES + self.segment.memory_bytes() + self.live.memory_bytes()
     }
 
-    /// Returns an estimate of the memory of the removed documents.
+    /// Estimates the number of bytes that removed documents still occupy.
     pub(super) fn dead_bytes(&self) -> usize {
         let share = (self.weight - self.live_weight) as f64 / self.weight as f64;
         (self.segment.memory_bytes() as f64 * share) as usize

@@ -125,7 +125,7 @@ impl SegmentWriter {
         offsets.len() as u32 - 1
     }
 
-    /// Adds a term with the documents in `list`. Returns its number.
+    /// Adds a term, with `self.list` as its posting list. Returns the term's index in the segment.
     pub(crate) fn add_term(&mut self, term: Term<'_>) -> u32 {
         let number = self.add_entry(&[]);
         let entries = &mut self.segment.entries;

@@ -171,7 +171,7 @@ pub(crate) struct Knn {
     pub to: VectorClause,
     pub k: usize,
     pub ef_runtime: Option<usize>,
-    /// HYBRID_POLICY ADHOC_BF.
+    /// Whether to use brute force instead of the HNSW graph (`HYBRID_POLICY ADHOC_BF`).
     pub is_exact: bool,
 }
 

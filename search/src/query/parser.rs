@@ -29,7 +29,7 @@ pub(crate) struct Context<'a> {
     /// Set by FT.HYBRID, where tags filter documents without affecting scores.
     pub has_unscored_tags: bool,
     pub language: Option<Language>,
-    /// INFIELDS.
+    /// The TEXT fields to which INFIELDS restricts the search.
     pub fields: Option<TextFields>,
     pub proximity: Proximity,
     pub node: NodeOptions,
@@ -85,14 +85,14 @@ pub(super) fn combine(mut nodes: Vec<Node>, combined: fn(Vec<Node>) -> Node) -> 
 }
 
 impl<'a> Parser<'a> {
-    /// Parses the filter, or what is in parentheses.
+    /// Parses the top-level expression, or the contents of a pair of parentheses.
     fn group(&mut self) -> ParseResult {
         if self.context.is_dialect_1 { self.intersection(b"") } else { self.union() }
     }
 
     pub(super) fn is_at_end_of_group(&mut self) -> bool {
         self.input.skip_separators();
-        // The scanner stops at `=` only if it begins an arrow.
+        // `skip_separators` skips `=` unless it starts `=>`, which ends the group.
         matches!(self.input.peek(), None | Some(b')' | b'='))
     }
 
@@ -111,7 +111,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Parses a clause whose words are in these fields.
+    /// Parses a clause, restricting its words to `fields`.
     pub(super) fn in_fields(&mut self, fields: TextFields) -> ParseResult {
         let outer = self.scope;
         self.scope = Some(fields & outer.unwrap_or(TextFields::MAX));

@@ -62,7 +62,7 @@ impl<'a> Parser<'a> {
         Ok(Node::Range(self.ranges.len() - 1))
     }
 
-    /// Reads the parameter with the vector.
+    /// Reads the `$parameter` that holds the query vector, and validates the vector for the named field.
     fn similarity(&mut self, named: &FieldRef<'a>) -> Result<VectorClause, Error> {
         let (field, found) = self.field(named, "VECTOR")?;
         let FieldKind::Vector { space, .. } = found.kind else { unreachable!("the kind was checked") };

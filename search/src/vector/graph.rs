@@ -78,7 +78,8 @@ impl Points {
         sorted
     }
 
-    /// Whether one of `others` is nearer to the candidate than the node from which its distance was measured.
+    /// Whether any node in `others` is closer to the candidate than the base node is. The distance to the base node is
+    /// the one stored in `candidate`.
     fn is_covered(&self, candidate: Candidate, others: &[u32]) -> bool {
         let vector = &self.slab[candidate.node()].vector;
         others.iter().any(|&other| self.near(vector, other).rank() < candidate.rank())
@@ -122,7 +123,7 @@ pub(super) struct SearchParams<'a> {
     pub query: &'a Vector,
     /// The number of nearest nodes to keep: EF.
     pub width: usize,
-    /// The nodes within this distance are kept in addition.
+    /// For a range search: all nodes within this distance are kept, even if there are more than `width`.
     pub radius: Option<f64>,
     /// An optional filter. Rejected nodes are traversed, but not returned.
     pub accepts: Option<&'a dyn Fn(u32) -> bool>,
@@ -343,7 +344,7 @@ impl Graph {
         }
     }
 
-    /// Returns the targets of a node on each of its levels.
+    /// Returns a node's outgoing links on each of its levels.
     pub(super) fn levels(&self, node: u32) -> impl Iterator<Item = &[u32]> {
         (0..=self.links.top_level(node)).map(move |level| self.links.targets(node, level))
     }
@@ -364,7 +365,7 @@ impl Graph {
         }
     }
 
-    /// If no link leads to a node, adds one from one of its targets.
+    /// If `node` has no incoming link on level 0, adds one from a node that it links to.
     pub(super) fn ensure_incoming_link(&mut self, points: &Points, node: u32) {
         if self.links.sources(node, 0).is_empty() {
             self.keep_reachable(node, &points.sorted(node, self.links.targets(node, 0)), 0);

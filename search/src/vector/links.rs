@@ -5,7 +5,7 @@ use crate::slab::Slab;
 /// The minimum number of entries by which a `sources` list grows.
 const GROWTH: usize = 8;
 
-/// The links of a node on one level.
+/// A node's outgoing links (`targets`) and incoming links (`sources`) on one level.
 #[derive(Default)]
 struct Level {
     targets: Vec<u32>,
@@ -71,7 +71,7 @@ impl Links {
         self.nodes.memory_bytes() + self.grown_bytes
     }
 
-    /// Returns the memory of a new node.
+    /// Returns the size of a new node in bytes.
     pub(super) fn node_bytes(&self) -> usize {
         self.nodes.item_bytes()
     }

@@ -124,7 +124,8 @@ impl Metric {
 #[derive(Clone, Debug)]
 pub(crate) struct Vector {
     pub bytes: SharedBytes,
-    /// The squared norm. The bytes are shared with a hash, so they cannot be normalized in place.
+    /// The squared norm. The bytes may be shared with a hash value in the keyspace, so they cannot be normalized in
+    /// place.
     square: f64,
 }
 
@@ -160,7 +161,8 @@ impl VectorSpace {
 
     /// Returns the distance, which is never NaN. Only FLOAT64 has double precision.
     ///
-    /// Also prefetches `later` incrementally, because a whole vector exceeds the CPU's limit on outstanding loads.
+    /// Also prefetches `later`, a vector that will be needed soon. It does so incrementally, because a whole vector
+    /// exceeds the CPU's limit on outstanding loads.
     #[inline]
     pub(crate) fn distance(&self, a: &Vector, b: &Vector, later: Option<&SharedBytes>) -> f64 {
         let distance = match self.metric {

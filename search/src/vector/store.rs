@@ -47,14 +47,15 @@ pub(crate) struct Vectors {
     graph: Option<(Graph, HnswParams)>,
     /// The vectors that are not in the graph yet. Every search checks them by brute force.
     unlinked: RoaringBitmap,
-    /// The vectors without documents that are still in the graph. Searches pass through them.
+    /// The vectors that no document contains any more, but that are still in the graph. Searches traverse them without
+    /// returning them.
     orphans: RoaringBitmap,
     /// The vectors sorted by content hash, for finding duplicates.
     by_hash: SortedList<KeyedId>,
     hasher: FixedState,
-    /// The memory of lists of documents, and of the vectors that are not shared with a hash.
+    /// The total size of the document lists, and of the vectors that the index had to copy.
     owned_bytes: usize,
-    /// The number of vectors that are shared with a hash.
+    /// The number of vectors that share their memory with a hash value in the keyspace.
     shared: usize,
 }
 

@@ -14,8 +14,8 @@ use std::net::IpAddr;
 const FREE_FAILURES: u32 = 10;
 /// The first delay. Each one after it is twice as long.
 const FIRST_DELAY_MS: u64 = 100;
-/// The age at which a failed login starts a new generation. An address without failures in two consecutive generations
-/// is forgotten.
+/// The lifetime of a generation of counts. After this time, the next failed login starts a new generation. An address
+/// without failures in two consecutive generations is forgotten.
 const GENERATION_MS: i64 = 10 * 60 * 1000;
 /// The maximum number of addresses in each of the two generations.
 const ADDRESSES_MAX: usize = 4096;
@@ -39,7 +39,7 @@ impl LoginFailures {
     pub fn add(&self, address: IpAddr, now_ms: i64, max_ms: u64) -> u64 {
         let address = network(address);
         let mut tables = self.0.lock();
-        // Without failures, nothing has rotated the tables.
+        // Only a failed login rotates the tables, so after a long quiet period even `new` is out of date.
         if now_ms - tables.began_ms > 2 * GENERATION_MS {
             tables.new.clear();
         }

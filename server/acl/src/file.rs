@@ -35,7 +35,8 @@ impl Acl {
         Ok(())
     }
 
-    /// CONFIG REWRITE and ACL SAVE write a line for the user `default`. From then on, editing `requirepass` has no effect.
+    /// Warns if a `user default` line overrides `requirepass`. CONFIG REWRITE and ACL SAVE write such a line, and from
+    /// then on, editing `requirepass` has no effect.
     fn warn_if_password_is_overridden(&self, settings: &Settings, file: &str) {
         let rules = self.default.rules();
         let extra = &settings.requirepass_extra;
@@ -310,7 +311,7 @@ fn read_line(line: &[u8], all_channels: bool) -> Result<Option<Line>, String> {
         false => as_in_redis().or_else(|_| read_words(&words, all_channels)),
     };
     read.map(Some).map_err(|error| match Pitfall::of(line) {
-        // The error could show a password that is joined to another word.
+        // Omit the original error, which could reveal a password joined to another word by a no-break space.
         Some(_) if text_of(line).contains(is_false_space) => format!(": {}", Pitfall::FalseSpace),
         Some(pitfall) => format!("{error}. {pitfall}"),
         None => error,

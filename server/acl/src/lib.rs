@@ -72,7 +72,7 @@ pub struct Acl {
     pub default: Arc<User>,
     pub log: Log,
     pub failures: LoginFailures,
-    /// Until this time, INFO reports a Sentinel whose password has been removed.
+    /// The time until which INFO warns that a Sentinel still uses a password that has been removed.
     pub sentinel_outdated_until_ms: AtomicI64,
 }
 

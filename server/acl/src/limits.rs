@@ -1,4 +1,4 @@
-//! The limits of a user: the rules `limit:…`, which stock servers do not have.
+//! Per-user resource limits, set by `limit:…` rules. Redis and Valkey do not have these rules.
 
 use crate::error::RuleError;
 use config::memory_bytes;

@@ -94,7 +94,7 @@ impl Log {
         self.entries.lock().1.clear();
     }
 
-    /// Calls `show` with the length of, and an iterator over, up to `count` of the newest entries.
+    /// Selects up to `count` of the newest entries, and calls `show` with their number and an iterator over them.
     pub fn show(&self, count: usize, mut show: impl FnMut(usize, &mut dyn Iterator<Item = &Entry>)) {
         let entries = &self.entries.lock().1;
         let count = count.min(entries.len());

@@ -197,8 +197,8 @@ impl Selector {
         Ok(())
     }
 
-    /// Records a rule for a name that is not in the command table. A stock module's subcommand, such as
-    /// `json.debug|memory`, may be a plain first argument in Balas.
+    /// Records a rule for a name that is not in the command table. A subcommand of a Redis module, such as
+    /// `json.debug|memory`, may be a plain first argument in Balas, and the rule then applies to that argument.
     fn change_absent(&mut self, name: &[u8], allow: bool) {
         if let Some(bar) = name.iter().position(|&b| b == b'|')
             && let Some(command) = find(&name[..bar]).filter(|command| command.subcommands.is_empty())
@@ -380,7 +380,8 @@ impl Selector {
 
     /// Returns rules that recreate this selector when parsed.
     pub fn saved_rules(&self) -> Vec<Vec<u8>> {
-        // No pattern may follow `~*`.
+        // `~*` parses as `allkeys`, after which other patterns are errors. Save an ordinary `*` pattern as `%RW~*`
+        // instead.
         let saved =
             |rule: &[u8]| if rule == b"~*" && !self.all_keys { b"%RW~*".to_vec() } else { rule.to_vec() };
         self.describe().split(|&byte| byte == b' ').map(saved).collect()

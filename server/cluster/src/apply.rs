@@ -1,4 +1,7 @@
 //! Applies the cluster state machine's decisions to the dataset and the node's role, in order.
+//!
+//! Most decisions need *exclusive access*: the applying thread holds every IO thread's lock, so no command runs
+//! elsewhere.
 
 use crate::{Cluster, Routing, endpoint};
 use cluster_bus::{Action, Event};
@@ -19,7 +22,7 @@ pub(crate) enum Decision {
     TellPaused,
     /// Preserves the files loaded at startup, if this node has keys in these slots.
     KeepFiles { slots: Vec<Slot>, was_postponed: bool },
-    /// Notifies this replica's clients that depend on keys in these slots that the slots have moved to another shard.
+    /// On a replica: these slots have moved to another shard. Notifies the clients that depend on their keys.
     TellLeaving(Vec<Slot>),
 }
 
@@ -102,7 +105,8 @@ pub fn run(cluster: &Cluster) {
     }
 }
 
-/// Keeps new decisions from waking the `cluster` thread, which would stop all clients only to find them applied.
+/// Keeps new decisions from waking the `cluster` thread. That thread would pause all clients, only to find that the
+/// caller has already applied the decisions.
 ///
 /// Requires: the caller has exclusive access, and calls [`settle`] before releasing it.
 pub fn promise_to_settle(cluster: &Cluster) {
@@ -207,10 +211,11 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: Dec
     }
 }
 
-/// Ends the previous master's imports on this shard's Valkey nodes, which hide the imported keys until then.
+/// Tells this shard's Valkey nodes that the previous master's imports have ended. Until they are told, they hide the
+/// imported keys.
 fn finish_valkey_imports(cluster: &Cluster) {
     for (name, slots) in cluster.data.imports().of_valkey() {
-        // For the import of a Balas master, `Migrations::cron` starts a job that sends FINISH.
+        // Skip imports that a Balas master began, because `Migrations::cron` starts a job that sends FINISH for them.
         if cluster.view(|machine| machine.transfers().any(|transfer| name == transfer.name.as_bytes())) {
             continue;
         }
@@ -226,7 +231,8 @@ fn tell_paused(_: ExclusiveProof<'_>, cluster: &Cluster) {
     // If writes were resumed meanwhile, the state machine does not wait for this event any more.
     if cluster.data.holds().has(HoldOwner::Failover) {
         if !cluster.data.is_replica() && cluster.replication.has_unasked_writes() {
-            // GETACK is logged now, so that the last replies leave before the role changes, and the offset is final.
+            // Log GETACK now, so that pending replies can be sent before the role changes, and no later GETACK moves
+            // the offset.
             cluster.replication.request_acks();
             cluster.mailboxes.post_all(|| Mail::LogMoved);
         }
@@ -235,7 +241,7 @@ fn tell_paused(_: ExclusiveProof<'_>, cluster: &Cluster) {
     }
 }
 
-/// Unblocks clients that wait for keys that this node does not serve any more, with a redirection.
+/// Unblocks and redirects each blocked client whose keys are no longer served by this node.
 fn redirect_blocked(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess) {
     let routing = cluster.routing();
     let settings = cluster.config.settings_shared();

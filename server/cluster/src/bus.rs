@@ -53,7 +53,7 @@ enum LinkMessage {
         proof: LinkSecurity,
         ends: SocketAddrs,
     },
-    /// A probe has shown that the node at the other end has the same security settings as this one.
+    /// A trial handshake has shown that the peer has the same security settings as this node.
     Probed(NodeId, LinkSecurity),
     Frame(ReceivedMessage),
     /// The link has closed. The event reports the reason to the state machine.
@@ -154,7 +154,8 @@ impl<'s> Bus<'s> {
             tokio::select! {
                 _ = tick.tick() => {
                     if hold() {
-                        // Skips this tick, so that messages that arrived during the hold are read before timeouts are checked.
+                        // Skip this tick, so that messages that arrived during the stall are read before timeouts are
+                        // checked.
                         tick.reset();
                         continue;
                     }
@@ -293,13 +294,14 @@ impl<'s> Bus<'s> {
         self.cluster.renewal.lock().remove(link);
     }
 
-    /// Closes a link that the state machine has not asked to close, and tells it why.
+    /// Closes a link without a request from the state machine, and reports the reason to the state machine as `event`.
     fn end(&mut self, link: LinkId, event: Event<'_>) {
         self.remove(link);
         self.cluster.event(event);
     }
 
-    /// Closes the links that the security settings forbid, and starts the probes that are due.
+    /// Closes the links that the security settings forbid, and starts the trial handshakes that check whether peers
+    /// have the new settings.
     fn renew_links(&mut self) {
         let due = self.cluster.renewal.lock().tick(clock::steady_ms());
         self.close_all(due.close, "the security settings no longer allow them");

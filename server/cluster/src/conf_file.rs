@@ -57,7 +57,8 @@ impl ConfFile {
         let mut file = None;
         let mut bytes = Vec::new();
         while !is_read_only && file.is_none() {
-            // Another node may have replaced the file since it was opened. Then the lock is useless.
+            // Retry if another node has replaced the file since it was opened, because the lock would be on the old
+            // file.
             file = Some(open_locked(&path, name)?).filter(|file| has_name(file, &path));
         }
         if let Some(file) = &mut file {
@@ -150,7 +151,7 @@ fn synced_path(path: &Path) -> PathBuf {
     name.into()
 }
 
-/// Whether a file that this node has written has reached the disk completely.
+/// Whether `file` is a complete nodes.conf, as opposed to one that was only partly written to disk.
 fn is_whole(file: &[u8]) -> bool {
     file.ends_with(b"\n")
         && !file.contains(&0)

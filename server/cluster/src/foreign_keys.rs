@@ -12,7 +12,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use threads::ExclusiveProof;
 
 impl Cluster {
-    /// After loading the dataset: takes over unassigned slots that contain keys, and gives up the keys of other masters.
+    /// After loading the dataset: claims unassigned slots that contain keys, and arranges to delete the keys in other
+    /// masters' slots.
     pub fn account_for_keys(&self) {
         let leftovers = if self.data.is_replica() { Vec::new() } else { self.abandon_imports() };
         if !leftovers.is_empty() && !self.config.is_check {
@@ -22,18 +23,20 @@ impl Cluster {
         self.report_keys("loaded", Machine::account_for_keys);
     }
 
-    /// After a promotion: gives up the keys of other masters.
+    /// After a promotion: arranges to delete the keys in other masters' slots.
     pub(crate) fn account_for_inherited_keys(&self) {
         let slots = self.abandon_imports();
         if !slots.is_empty() {
-            // A former master that has not synced still has the files that it has loaded.
+            // Preserve the files first: a former master that has not synced since startup still has the files that it
+            // loaded.
             self.decisions.add(Decision::KeepFiles { slots: slots.clone(), was_postponed: true });
             self.decisions.add(Decision::Action(Action::DeleteSlotKeys { slots, was_postponed: true }));
         }
         self.report_keys("replicated", Machine::account_for_inherited_keys);
     }
 
-    /// Passes the slots that have keys to `report`, which returns those of other masters. `origin` is for the log.
+    /// Passes the non-empty slots to `report`, which returns the ones that other masters own. `origin` says in the log
+    /// message where the keys came from.
     fn report_keys(&self, origin: &str, report: fn(&mut Machine, &mut Cx<'_>, &[Slot]) -> Vec<Slot>) {
         let mut held = Vec::from_iter(Slot::all().filter(|&slot| self.data.keys_in_slot(slot) > 0));
         let foreign = self.with(|machine, cx| {
@@ -52,8 +55,8 @@ impl Cluster {
         }
     }
 
-    /// Preserves the data files, if necessary, before the keys of lost slots are deleted. One set covers all the keys that a
-    /// startup or promotion has found, although their owners confirm one by one.
+    /// Preserves the data files, if necessary, before the keys of lost slots are deleted. The files are preserved only
+    /// once for all foreign keys found at a startup or promotion, although the slots' owners confirm one by one.
     pub(crate) fn keep_files(&self, proof: ExclusiveProof<'_>, was_postponed: bool) {
         if self.must_keep_files.swap(false, Relaxed) {
             self.replication.keep_files_with_foreign_keys(proof);
@@ -62,14 +65,15 @@ impl Cluster {
         }
     }
 
-    /// Ends the [atomic migrations](store) of a stock master that this node replaces. Returns the slots of
-    /// other masters whose keys are left from an atomic migration, and must be deleted.
+    /// Ends the [atomic migrations](store) of a Redis or Valkey master that this node replaces. Returns other masters'
+    /// slots in which an atomic migration has left keys that must be deleted.
     fn abandon_imports(&self) -> Vec<Slot> {
         let mut slots = self.view(|machine| {
             let is_inherited =
                 |name: &[u8]| machine.transfers().any(|transfer| name == transfer.name.as_bytes());
             let mut slots = self.data.imports().take_slots(is_inherited);
-            // A restored backup may be the only copy. `report_keys` finds its keys, and has the files preserved.
+            // After a restore from a backup, these keys may be the only copy. Leave them to `report_keys`, which
+            // ensures that the files are preserved.
             slots.extend(machine.discarded_slots().filter(|_| !self.data.history().is_restored()));
             slots.retain(|slot| !machine.transfers().any(|transfer| transfer.slots.contains(*slot)));
             slots

@@ -122,7 +122,7 @@ impl Identities {
         }
     }
 
-    /// Writes the file, if necessary. Only its owner can read it.
+    /// Writes the key file if the keys have changed. The file is readable only by its owner.
     pub(crate) fn save_changes(&self) -> io::Result<()> {
         let _saving = self.saving.lock();
         let text = {

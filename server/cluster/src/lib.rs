@@ -111,7 +111,8 @@ struct Core {
     rng: fastrand::Rng,
     saves: SaveState,
     compactor: HeaderDeduplicator,
-    /// The commit rule most recently passed to the server.
+    /// The rule most recently passed to the server for which replicas must acknowledge a write before its reply is
+    /// sent.
     rule: Option<cluster_bus::CommitRule>,
 }
 
@@ -210,7 +211,7 @@ impl Cluster {
         self.identities.forget(node);
     }
 
-    /// Returns the memory of the links to other nodes.
+    /// Returns the number of bytes that the links to other nodes use.
     pub fn links_bytes(&self) -> u64 {
         (self.links.count() * bus::LINK_BYTES) as u64 + BUS.bytes()
     }
@@ -222,7 +223,7 @@ impl Cluster {
         f();
     }
 
-    /// Reads the state machine.
+    /// Calls `f` with read-only access to the state machine.
     pub fn view<R>(&self, f: impl FnOnce(&Machine) -> R) -> R {
         f(&self.core.lock().machine)
     }
@@ -300,7 +301,7 @@ impl Cluster {
     }
 
     fn perform(&self, core: &mut Core, actions: Vec<Action>) {
-        // The last frame, which is often sent on several links.
+        // Caches the last frame and its queued form, because one frame is often sent on several links.
         let mut last = None;
         for action in actions {
             match action {

@@ -29,7 +29,7 @@ pub(crate) fn send_limit_bytes(config: &Config, data: &Dataset) -> usize {
 
 /// An outgoing message, shared by all links that send it.
 pub(crate) struct OutgoingMessage {
-    /// The frame, minus the bytes in `steady`.
+    /// The frame, without the shared header bytes that `steady` holds.
     own: Arc<[u8]>,
     steady: Option<Arc<SharedHeader>>,
     _memory: MemoryCharge,
@@ -91,7 +91,7 @@ pub(crate) struct QueuedMessage {
 }
 
 impl QueuedMessage {
-    /// `place_bytes` is the size of an element of the queue.
+    /// Wraps a message, and accounts for the `place_bytes` that its queue entry occupies.
     pub(crate) fn new(message: Arc<OutgoingMessage>, place_bytes: usize) -> QueuedMessage {
         // The channel's bookkeeping adds about one byte per element.
         QueuedMessage { message, _place: BUS.charge(place_bytes + 1) }

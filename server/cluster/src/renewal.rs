@@ -209,8 +209,8 @@ impl LinkRenewal {
         if self.policy.is_auth_required {
             return now_ms >= self.grace_until_ms;
         }
-        // If the link in the opposite direction was lost, it can reconnect only without authentication. Both nodes
-        // would reject it while this authenticated link exists.
+        // Close the last authenticated link to a peer. The lost link in the opposite direction can reconnect only
+        // without authentication, and both nodes reject unauthenticated links while an authenticated one exists.
         let is_proved = |other: &&OpenLink| other.node == link.node && other.proof.secret.is_some();
         link.proof.secret.is_some() && self.links.values().filter(is_proved).count() == 1
     }

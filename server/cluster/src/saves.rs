@@ -25,7 +25,8 @@ pub(crate) struct SaveState {
     drafted: u64,
     /// The latest draft whose save has finished, successfully or not.
     ended: u64,
-    /// The first draft with all votes and epochs so far.
+    /// The serial number of the first draft that includes every vote and epoch so far. New actions wait until it is
+    /// saved.
     awaited: u64,
     /// Actions, each with the draft that it waits for.
     held: VecDeque<(u64, Action)>,
@@ -39,7 +40,7 @@ pub(crate) struct SaveState {
     unsaved_since: Option<u64>,
     /// The number of in-sync set changes that have been saved.
     pub set_changes: u64,
-    /// The bus thread wakes up by itself within a few milliseconds.
+    /// The bus thread is polling every few milliseconds, so it need not be woken.
     is_bus_polling: bool,
 }
 

@@ -72,9 +72,9 @@ pub(crate) enum LinkError {
     NoTls,
 }
 
-/// The addresses of nodes that support only `balas-bus/1`, and have failed to authenticate over TLS. Such a node has no
-/// fallback of its own. Its next connection is therefore offered no ALPN protocol, which makes it treat this node like
-/// Redis.
+/// The addresses of peers that support only `balas-bus/1`, and have failed to authenticate over TLS. Such a peer cannot
+/// fall back to an unauthenticated link by itself. This node therefore offers no ALPN protocol on the peer's next
+/// connection, so that the peer treats it like Redis.
 #[derive(Default)]
 pub(crate) struct FailedAddresses(Mutex<HashSet<IpAddr>>);
 
@@ -114,7 +114,7 @@ impl LinkOpener {
         LinkOpener { policy: self.policy.without_fallback(), ..self }
     }
 
-    /// Opens a connection to another node, for a link or for a probe.
+    /// Connects to another node, trying each allowed authentication method in turn.
     pub(crate) async fn connect(self, host: NodeIp, port: u16) -> LinkResult {
         let mut result = Err(LinkError::Unauthenticated);
         for secret in self.policy.auth_methods() {

@@ -54,7 +54,8 @@ impl BusSocket {
     }
 
     fn watch<T>(&mut self, poll: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
-        // If the first error is a broken pipe, the peer's FIN arrived before the reset.
+        // Do not record a broken pipe. As the first error, it means that the peer's FIN arrived before the reset, so
+        // the close was graceful.
         if let Poll::Ready(Err(error)) = &poll
             && error.kind() != io::ErrorKind::BrokenPipe
         {

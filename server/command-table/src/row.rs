@@ -125,7 +125,8 @@ impl<H: Copy + 'static> Row<H> {
         self
     }
 
-    /// Replaces [`Row::complexity`] for a command that has no meaningful one, such as MONITOR.
+    /// Declares that the command has no meaningful time complexity, like MONITOR. Use it instead of
+    /// [`Row::complexity`].
     pub const fn without_complexity(mut self) -> Row<H> {
         self.docs.complexity = None;
         self

@@ -38,9 +38,10 @@ bitflags::bitflags! {
         const ALLOW_BUSY = 1 << 26;
         const TOUCHES_ARBITRARY_KEYS = 1 << 28;
 
-        /// Needs exclusive access.
+        /// Needs exclusive access: no command may run on another IO thread at the same time.
         const EXCLUSIVE = 1 << 32;
-        /// Reads keys that it does not name. Needs exclusive access only in a transaction, which holds locks.
+        /// Reads keys that it does not name, locking their slots as it goes. In a transaction, which already holds slot
+        /// locks, it needs exclusive access.
         const WALKS = 1 << 33;
         /// Runs immediately inside MULTI instead of being queued.
         const NOT_QUEUED = 1 << 34;
@@ -48,7 +49,8 @@ bitflags::bitflags! {
         const MOVES_KEYS = 1 << 35;
         /// Names keys of another database, too.
         const TWO_DATABASES = 1 << 36;
-        /// Needs exclusive access if its options contain patterns of keys. The handler requests it.
+        /// Needs exclusive access if its options contain key patterns. The handler requests that access when it finds
+        /// one.
         const PATTERNS = 1 << 43;
         /// Is always propagated if it succeeds, even if it has changed nothing.
         const ALWAYS_PROPAGATED = 1 << 37;
@@ -159,7 +161,7 @@ pub enum Group {
     Geo,
     Stream,
     Bitmap,
-    /// Commands that stock servers provide through this module.
+    /// Commands that Redis and Valkey provide through this module.
     Module(Module),
 }
 
@@ -337,8 +339,8 @@ pub struct Spec {
     pub name: &'static str,
     /// The number of arguments, including the name. A negative number is a minimum.
     pub arity: i32,
-    /// An option that newer stock servers accept beyond the fixed arity. Any other extra argument gets the arity error,
-    /// as on older servers.
+    /// An option that newer Redis or Valkey versions accept beyond the fixed arity. Any other extra argument gets the
+    /// arity error, as in older versions.
     pub extra_option: Option<&'static str>,
     pub flags: Flags,
     pub keys: &'static [KeySpec],

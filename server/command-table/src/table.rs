@@ -246,7 +246,8 @@ fn registered() -> &'static [Entry] {
     REGISTERED.get().expect("the commands are registered when the process starts")
 }
 
-/// Registers all commands. [`Command::id`] is their position, where a command precedes its subcommands.
+/// Registers all commands. Each gets its position as its [`Command::id`], with subcommands numbered right after their
+/// container.
 ///
 /// Requires: called before [`table`].
 pub fn register<H: Copy>(families: &[&'static [Row<H>]]) {
@@ -256,7 +257,7 @@ pub fn register<H: Copy>(families: &[&'static [Row<H>]]) {
 /// A row of `rename-command`: the old and the new name in lower case. An empty new name disables the command.
 type Rename = (String, String);
 
-/// The mode, and `rename-command`.
+/// The mode and the `rename-command` entries, stored by [`prepare`] until the table is built.
 static CHANGES: OnceLock<(Mode, Vec<Rename>)> = OnceLock::new();
 
 /// Returns the command table.

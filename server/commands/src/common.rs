@@ -118,7 +118,7 @@ pub(crate) fn deadline(timeout_ms: i64, now_ms: i64) -> Result<Option<i64>, Repl
         0 => Ok(None),
         // Redis adds the timeout to the wall clock and refuses it if the sum overflows.
         _ if timeout_ms.checked_add(now_ms).is_none() => Err(ReplyError::TIMEOUT_OUT_OF_RANGE),
-        // A part of the current millisecond has passed already.
+        // Add 1 ms so that the timeout never fires early: part of the current millisecond has already passed.
         _ => Ok(Some((clock::steady_ms() + 1).saturating_add(timeout_ms))),
     }
 }

@@ -81,7 +81,7 @@ const fn families_of(of: Type) -> &'static [&'static [CommandSpec]] {
     with_type!(of, T => T::COMMANDS)
 }
 
-// A row that lacks a required part does not compile.
+// Checks at compile time that every command declaration has all its required parts.
 const _: () = {
     const fn assert_complete(mut families: &[&[CommandSpec]]) {
         while let [family, rest @ ..] = families {

@@ -15,11 +15,11 @@ pub struct Container {
     /// The directories of the process's cgroup and its ancestors, innermost first.
     groups: Vec<PathBuf>,
     machine_bytes: u64,
-    /// The smallest limit at the last reading, or 0.
+    /// The smallest limit found by the last successful read, or 0 if there is none.
     last_limit_bytes: AtomicU64,
 }
 
-/// A group that has a limit.
+/// The memory limit and usage of one cgroup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Group {
     pub limit_bytes: u64,
@@ -29,7 +29,7 @@ pub struct Group {
 
 /// The file and field names for one cgroup version.
 struct CgroupVersion {
-    /// Beyond one of these limits, the kernel kills or slows down the processes.
+    /// The files that hold memory limits. The kernel kills or throttles processes that exceed one.
     limit_files: &'static [&'static str],
     usage_file: &'static str,
     /// The `memory.stat` field with the smallest limit of all ancestors, including any that the mount hides.
@@ -66,7 +66,7 @@ impl Container {
         &OWN
     }
 
-    /// `memberships` and `mounts` are the texts of `/proc/self/cgroup` and `/proc/self/mountinfo`.
+    /// Locates the process's cgroups, given the contents of `/proc/self/cgroup` and `/proc/self/mountinfo`.
     fn find(memberships: &str, mounts: &str, machine_bytes: u64) -> Container {
         let has_memory = |list: &str| list.split(',').any(|name| name == "memory");
         let group = |is_wanted: &dyn Fn(&str) -> bool| {
@@ -75,7 +75,7 @@ impl Container {
         };
         let in_v1 = |path| dirs(path, mounts, |kind, options| kind == "cgroup" && has_memory(options));
         let in_v2 = |path| dirs(path, mounts, |kind, _| kind == "cgroup2");
-        // If both versions are mounted, the controller is in version 1.
+        // If both versions are mounted, prefer v1 when it has the memory controller.
         let (version, groups) = match group(&has_memory) {
             Some(path) => (&V1, in_v1(path).unwrap_or_default()),
             None => (&V2, group(&str::is_empty).and_then(in_v2).unwrap_or_default()),
@@ -123,7 +123,7 @@ impl Container {
         self.last_limit_bytes()
     }
 
-    /// Returns the smallest limit at the last reading that has succeeded.
+    /// Returns the smallest limit found by the last successful read.
     pub fn last_limit_bytes(&self) -> Option<u64> {
         Some(self.last_limit_bytes.load(Relaxed)).filter(|&bytes| bytes > 0)
     }
@@ -155,13 +155,13 @@ fn dirs(group: &str, mounts: &str, fits: impl Fn(&str, &str) -> bool) -> Option<
         let root = place.next()?;
         let mount_point = PathBuf::from(place.next()?);
         let below = Path::new(group).strip_prefix(root).ok()?;
-        // A group outside of the namespace of the process begins with `..`.
+        // The path of a group outside the process's cgroup namespace begins with `..`.
         let is_visible = below.components().all(|part| matches!(part, Component::Normal(_)));
         is_visible.then(|| below.ancestors().map(|group| mount_point.join(group)).collect())
     })
 }
 
-/// Decodes a path of `mountinfo`.
+/// Decodes the octal escapes in a `mountinfo` path.
 fn unescape(path: &str) -> String {
     path.replace("\\040", " ").replace("\\011", "\t").replace("\\012", "\n").replace("\\134", "\\")
 }

@@ -9,7 +9,8 @@ use protocol::number::parse_i64;
 
 type ParseResult = Result<String, String>;
 
-/// Splits words, which are separate in files and a single argument in CONFIG SET.
+/// Splits the arguments at whitespace. A config file passes words as separate arguments, but CONFIG SET passes them as
+/// one.
 fn split(words: &[String]) -> Vec<&str> {
     words.iter().flat_map(|word| word.split_ascii_whitespace()).collect()
 }
@@ -19,8 +20,7 @@ fn is_blank(words: &[String]) -> bool {
     split(words).is_empty() && words.iter().any(|word| !word.is_empty())
 }
 
-/// Pairs of seconds and changes. In a file, each line adds its pairs to those of earlier lines, and `""`
-/// removes all.
+/// Parses save points, as `seconds changes` pairs. In a file, each line adds to the earlier ones, and `""` clears them.
 pub(crate) fn save(words: &[String], _old: &str) -> ParseResult {
     let is_blank = is_blank(words);
     let words = split(words);
@@ -63,7 +63,7 @@ pub(crate) fn client_output_buffer_limit(words: &[String], old: &str) -> ParseRe
     Ok(limits.join(" "))
 }
 
-/// Host names in one argument.
+/// Parses a space-separated list of DNS names, passed as one argument.
 pub(crate) fn peer_names(words: &[String], _old: &str) -> ParseResult {
     if is_blank(words) || split(words).iter().any(|name| name.parse::<std::net::IpAddr>().is_ok()) {
         return Err("argument must be a list of DNS names".into());
@@ -207,7 +207,7 @@ fn optional_ip<Ip: std::str::FromStr>(words: &[String], error: &str) -> ParseRes
     if ip.is_empty() || ip.parse::<Ip>().is_ok() { Ok(ip.clone()) } else { Err(error.into()) }
 }
 
-/// Printable characters, except those that separate fields in nodes.conf.
+/// Parses a node name, rejecting control characters and those reserved as separators in nodes.conf.
 pub(crate) fn nodename(words: &[String], _old: &str) -> ParseResult {
     let [name] = words else { return Err("wrong number of arguments".into()) };
     const SEPARATORS: &[u8] = b"!#$%&()*+:;<>?@[]^{|}~, ";

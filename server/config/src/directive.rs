@@ -5,7 +5,7 @@ use crate::value::Param;
 
 pub struct Directive {
     pub param: &'static Param,
-    /// In Markdown.
+    /// The description, in Markdown.
     pub description: &'static str,
     pub effect: Effect,
 }

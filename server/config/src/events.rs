@@ -64,7 +64,7 @@ const LETTERS: [(EventClasses, char); 21] = [
 ];
 
 impl EventClasses {
-    /// Whether events of hashes are also published with their fields.
+    /// Whether hash events are also published on the channels that include field names.
     #[inline]
     pub fn names_fields(self) -> bool {
         self.intersects(EventClasses::FIELD_CHANNELS) && self.contains(EventClasses::HASH)

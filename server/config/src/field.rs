@@ -14,9 +14,9 @@ pub(crate) trait Field {
 
 /// A field type whose parameter accepts one of a fixed set of keywords.
 pub(crate) trait Choice: Copy + 'static {
-    /// The words, in the order in which errors list them.
+    /// The keywords, in the order in which error messages list them.
     const NAMES: &[&str];
-    /// The meaning of each word.
+    /// The value for each keyword in `NAMES`.
     const VALUES: &[Self];
 }
 
@@ -118,7 +118,7 @@ impl Field for EventClasses {
     }
 }
 
-/// Returns the words of a text that are numbers.
+/// Parses a whitespace-separated list of numbers, skipping words that are not numbers.
 pub(crate) fn numbers<T: FromStr>(value: &Value) -> Vec<T> {
     value.text().split_ascii_whitespace().filter_map(|word| word.parse().ok()).collect()
 }

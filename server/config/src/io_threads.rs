@@ -14,14 +14,14 @@ static CORES: LazyLock<usize> =
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct IoThreads {
-    /// The number in the directive. For `auto`, the number of cores that the process may use.
+    /// The configured thread count. For `auto`, the number of cores that the process may use.
     pub max: usize,
-    /// Only as many threads are used as the load needs.
+    /// Whether the number of active threads scales with the load.
     pub is_auto: bool,
 }
 
 impl IoThreads {
-    /// Returns the number of threads that are in use without any load.
+    /// Returns the number of threads that stay active when the server is idle.
     pub fn min(self) -> usize {
         if self.is_auto { 1 } else { self.max }
     }

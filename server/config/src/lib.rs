@@ -2,7 +2,7 @@
 //! per parameter. Start with [`Config`], which holds the current configuration.
 //!
 //! Three layers, each an immutable value:
-//! - [`params::PARAMS`], the table: what parameters exist, their types, defaults, fields and reactions;
+//! - [`params::PARAMS`], the table: each parameter's name, type, default, field and actions to run on a change;
 //! - [`Values`]: one value per row, as read from the file, the command line or CONFIG SET;
 //! - [`Settings`]: the values that the server uses, converted from `Values` to typed fields.
 //!
@@ -67,12 +67,12 @@ pub struct Values {
     rows: Vec<Value>,
     /// Initial values that override the defaults for this process, by row.
     presets: HashMap<usize, Value>,
-    /// The identity selected by the program name or the command line. CONFIG REWRITE does not save it, because stock
-    /// servers could then not read the file.
+    /// The `server-identity` selected by the program name or the command line. CONFIG REWRITE does not save it, because
+    /// Redis and Valkey would reject the directive.
     given_identity: Identity,
     pub included: IncludedDirectives,
     pub arguments: CommandLineDirectives,
-    /// A `loadmodule` line names valkey-json.
+    /// Whether a `loadmodule` line refers to valkey-json.
     pub loads_valkey_json: bool,
 }
 
@@ -136,7 +136,7 @@ impl Values {
         self.rows[identity_row()] = Value::Text(identity.name().into());
     }
 
-    /// Applies the current identity's defaults to all rows that were not set explicitly.
+    /// Applies the Redis or Valkey defaults, depending on `server-identity`, to all rows that were not set explicitly.
     pub fn adopt_defaults(&mut self, is_set: impl Fn(usize) -> bool) {
         for row in (0..PARAMS.len()).filter(|&row| !is_set(row)) {
             if self.rows[row] == PARAMS[row].default_value() {

@@ -436,7 +436,7 @@ table! {
     /// Scripts always have `getfenv` and `setfenv`, and never `newproxy`. Setting `no` also logs a warning.
     Param::bool("lua-enable-deprecated-api", false).alias("lua-enable-insecure-api").hidden().warns_of_default();
 
-    // Directives of Valkey 8 to 9.1 without effect.
+    // Directives of Valkey 8 to 9.1. Those without a field have no effect.
     /// The duration of one defragmentation step, in microseconds. Values above 10000 are treated as 10000.
     Param::int("active-defrag-cycle-us", 500, 0..=100_000).differs() => defrag_cycle_micros: u64;
     /// This tunes internals that Balas does not have.

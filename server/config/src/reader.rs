@@ -65,7 +65,7 @@ pub struct DirectiveError {
 
 /// Receives a configuration's directives in order.
 pub trait Reader {
-    /// Returns the value that `dir` has so far.
+    /// Returns the value of `dir` at this point in the configuration.
     fn dir(&self) -> &str;
 
     /// Handles a directive other than `include`. `words` is never empty.
@@ -174,9 +174,8 @@ fn has_save_points(known: &str, args: &[String]) -> bool {
     !words.is_empty() && words.chunks(2).all(|point| known.chunks(2).any(|pair| pair == point))
 }
 
-/// Returns the files that an `include` names, by the rules of glob(3): sorted by name, and with hidden files
-/// only if the pattern contains their dot. A pattern may match nothing, but a name without wildcards must
-/// exist.
+/// Expands an `include` pattern like glob(3): results are sorted by name, and wildcards do not match a leading dot. A
+/// pattern may match nothing, but a path without wildcards must exist.
 fn include_paths(pattern: &str) -> Result<Vec<PathBuf>, String> {
     const LIKE_GLOB_3: MatchOptions = MatchOptions {
         case_sensitive: true,

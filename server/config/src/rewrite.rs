@@ -68,7 +68,7 @@ pub fn rewritten(old: &str, values: &Values, extra: &[String]) -> String {
     }
     let is_needed = |row: usize| {
         let differs_from = |start: &Value| values.get(row) != start;
-        // Do not save a preset `io-threads auto`, because stock servers could then not read the file.
+        // Do not save a preset `io-threads auto`, because Redis and Valkey would reject that value.
         let is_preset_auto = values.presets.get(&row) == Some(&Value::Text(io_threads::AUTO.into()));
         differs_from(&values.default_of(row)) && !is_preset_auto
             || values.presets.get(&row).is_some_and(differs_from)

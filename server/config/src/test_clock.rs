@@ -1,4 +1,5 @@
-//! The files through which `balas cluster control` sets the data clock of its nodes.
+//! The files through which `balas cluster control` shifts its nodes' *data clock*, the clock used for TTLs and stream
+//! IDs.
 //!
 //! A server has a test clock only if it starts with [`VARIABLE`] in its environment. There is deliberately no command or
 //! directive for it, so no client can enable or move it.

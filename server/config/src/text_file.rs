@@ -59,7 +59,8 @@ pub fn decode(file: &[u8], syntax: Syntax) -> Result<Vec<u8>, DecodeError> {
     for line in file.split(|&byte| byte == b'\n') {
         split_further(line, syntax, has_line_feeds, &mut lines);
     }
-    // PowerShell's `>>` appends UTF-16 to any file. Its first NUL byte would end the line.
+    // Detect UTF-16 lines in a UTF-8 file, which PowerShell's `>>` produces. They would otherwise be silently cut off
+    // at their first NUL byte.
     let is_wide = |line: &&[u8]| line.windows(4).any(|bytes| matches!(bytes, [0, 1..0x80, 0, 1..0x80]));
     match lines.iter().position(|line| is_wide(line) && !line.starts_with(b"#")) {
         Some(at) => Err(DecodeError::Mixed(at + 1)),

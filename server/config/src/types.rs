@@ -117,7 +117,7 @@ choice_enums! {
     pub enum ClusterAuth {
         /// Required if `cluster-secret` is set.
         Auto = "auto",
-        /// Also accepts stock nodes, which cannot authenticate.
+        /// Also accepts Redis and Valkey nodes, which cannot authenticate.
         Optional = "optional",
         Required = "required",
     }

@@ -90,10 +90,10 @@ pub enum Compatibility {
     Balas,
 }
 
-/// One row of the table.
+/// The definition of one configuration parameter: a row in the parameter table.
 pub struct Param {
     pub name: &'static str,
-    /// The name in other versions.
+    /// An alternative name, used by other Redis or Valkey versions.
     pub alias: Option<&'static str>,
     pub kind: Kind,
     default: Value,
@@ -216,7 +216,8 @@ impl Param {
         self
     }
 
-    /// It has no effect, and its default is a restriction. So the log also warns if a configuration sets the default.
+    /// Marks an ignored parameter whose default value restricts something in Redis. Balas does not enforce that
+    /// restriction, so it warns even if the configuration explicitly sets the default.
     pub const fn warns_of_default(mut self) -> Param {
         self.flags.warns_of_default = true;
         self

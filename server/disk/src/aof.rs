@@ -16,7 +16,8 @@
 //! sync began. `aof-strict-everysec` limits this to two seconds: once the oldest unsynced write reaches that age,
 //! replies to writes wait for the sync.
 //!
-//! A rewrite is a snapshot that starts at the moment of the switch to a new increment file.
+//! A rewrite switches to a new *increment* (an INCR file in Redis), and writes a snapshot of that moment as the new
+//! *base* file.
 //!
 //! **Order of locks:** `syncing`, then `core`.
 

@@ -1,4 +1,5 @@
-//! The dialect of the files that this node writes.
+//! Chooses the *dialect* of this node's data files: the format variant that a given range of Redis or Valkey versions
+//! can read.
 //!
 //! By default, this is the dialect of the first RDB file that the process loaded, so that an operator can roll back to
 //! the server that wrote it. `rdb-dialect` overrides the default. Each file records the dialect, so it survives
@@ -16,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 #[derive(Default)]
 pub struct DirDialect {
     found: OnceLock<Dialect>,
-    /// The newer dialect in which the last file had to be written.
+    /// The dialect of the last file written, if its data required a newer one than the directory's.
     exceeded_by: Mutex<Option<Dialect>>,
     last_producer: Mutex<Option<Dialect>>,
     /// Set once this process has loaded or written an AOF base that does not identify Balas as the writer of the
@@ -39,7 +40,7 @@ impl DirDialect {
         self.last_producer.lock().unwrap_or(Dialect::Redis72)
     }
 
-    /// Whether JSON writes with the rules of Redis need a [mark](protocol::json_rules) in the AOF.
+    /// Whether JSON writes that follow Redis' semantics must be [marked as such](protocol::json_rules) in the AOF.
     #[inline]
     pub fn needs_json_marks(&self) -> bool {
         self.needs_json_marks.load(Ordering::Relaxed)
@@ -82,8 +83,8 @@ impl DirDialect {
     }
 }
 
-/// Warns, at most once per minute, if a value is written in an encoding that crashes newer stock servers. The newer
-/// encoding is used only when the reader is known to need it.
+/// Warns, at most once per minute, if a value is written in an encoding that crashes newer Redis and Valkey versions.
+/// The encoding that they expect is used only when the reader is known to need it.
 pub fn warn_if_ambiguous(key: &[u8], value: &ValueRef<'_>, backlens: Backlens) {
     const INTERVAL_MS: i64 = 60_000;
     static WARNED_AT_MS: Mutex<Option<i64>> = Mutex::new(None);

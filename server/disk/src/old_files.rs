@@ -1,7 +1,7 @@
 //! Preserves a node's data files before it discards their data, and restores them on request.
 //!
-//! The newest set of files is in the directory `replaced-data-PORT`. Older sets have a numeric suffix. The files are
-//! hard links, so they use no space until the node replaces the originals.
+//! The files preserved on one occasion form a *set*. The newest set is in the directory `replaced-data-PORT`, and older
+//! sets have a numeric suffix. The files are hard links, so they use no space until the node replaces the originals.
 
 mod marker;
 mod retention;
@@ -30,7 +30,8 @@ const SAVE_POLL: Duration = Duration::from_millis(10);
 /// How important it is to keep a set of files. The least important set is removed first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum FileRetention {
-    /// The master has a later state of the same dataset. Most restarts leave such a set, but so does a rollback.
+    /// The master has a later state of the same dataset. Such a set usually results from an ordinary restart, but is
+    /// kept in case an operator meant to roll back to it.
     Superseded,
     /// This may be the only copy of the data.
     Unique,
@@ -88,7 +89,8 @@ impl Disk {
         result
     }
 
-    /// Saves the dataset if it has changes that only the next save point would save.
+    /// Saves the dataset and waits for the save, if there are unsaved changes and the node persists only through save
+    /// points.
     pub fn save_before_keeping(&self) {
         let settings = self.config.settings_shared();
         let is_saved = self.data.changes() == self.saves.changes_at_save.load(Ordering::Relaxed);
@@ -111,7 +113,8 @@ impl Disk {
         proof: ExclusiveProof<'_>,
         retention: FileRetention,
     ) -> io::Result<Option<PathBuf>> {
-        // Repeated restarts from the same files must not push other sets over the limit.
+        // Reuse an identical set. Otherwise, repeated restarts from the same files would exceed the limit on sets and
+        // cause others to be deleted.
         let keep = |settings: &Settings| match set_with_current_files(settings, retention)? {
             Some(path) => Ok(Some(path)),
             None => set_aside(settings, retention),
@@ -132,7 +135,8 @@ impl Disk {
     }
 }
 
-/// Returns the newest set if it has links to all current data files, and at least this worth.
+/// Returns the newest set if it has hard links to all current data files, and its retention level is at least
+/// `retention`.
 fn set_with_current_files(settings: &Settings, retention: FileRetention) -> io::Result<Option<PathBuf>> {
     let names = data_files(settings, &settings.dir)?;
     let set = newest(settings);
@@ -156,7 +160,7 @@ fn set_aside(settings: &Settings, retention: FileRetention) -> io::Result<Option
     sync_dir(&settings.dir).map(|()| Some(newest))
 }
 
-/// Gives the newest set a number, which frees its name.
+/// Renames the newest set by adding a numeric suffix, so that a new set can take its name.
 fn number_newest(settings: &Settings) -> io::Result<()> {
     let newest = newest(settings);
     if newest.exists() {
@@ -179,7 +183,7 @@ fn data_files(settings: &Settings, dir: &Path) -> io::Result<Vec<PathBuf>> {
     if settings.appendonly && dir.join(&aof.dir).exists() {
         for entry in fs::read_dir(dir.join(&aof.dir))? {
             let name = entry?.file_name();
-            // Servers can share the directory.
+            // Select only this server's files, because servers can share the directory.
             if name
                 .as_encoded_bytes()
                 .strip_prefix(aof.file.as_bytes())
@@ -274,7 +278,7 @@ fn temporary(settings: &Settings) -> PathBuf {
 fn remove_set(settings: &Settings, set: &Path) -> io::Result<()> {
     let temporary = temporary(settings);
     remove(&temporary)?;
-    // Renaming can fail on a full disk.
+    // Renaming can fail on a full disk. In that case, delete the set in place.
     remove(if fs::rename(set, &temporary).is_ok() { &temporary } else { set })
 }
 

@@ -1,4 +1,4 @@
-//! The state of saves: the last results, and whether writes fail because of them.
+//! Tracks the results of saves and AOF writes, and whether a failure causes client writes to be rejected.
 
 use crate::{DirDialect, Disk};
 use config::{AppendFsync, Settings, strerror};
@@ -121,7 +121,7 @@ impl SaveState {
         save_failed || settings.appendonly && !self.aof_write_ok.load(Ordering::Relaxed)
     }
 
-    /// Records a failed AOF write or sync. Returns whether the last one had succeeded.
+    /// Records a failed AOF write or sync. Returns true if the AOF was working until now.
     pub(crate) fn aof_failed(&self, error: &std::io::Error) -> bool {
         // Follow-up errors have no errno, so the original one is kept.
         if let Some(errno) = error.raw_os_error() {

@@ -1,10 +1,10 @@
 //! Snapshots of the dataset, for BGSAVE, full syncs and AOF rewrites. All of them use [`Snapshots::take`]. The
 //! `snapshot` thread runs them one at a time.
 //!
-//! A snapshot begins with exclusive access, which determines its replication offset. After that, commands continue,
-//! and the `snapshot` thread visits one slot after the other. It encodes the keys of the slot and puts them into a
-//! queue. If a command is about to change a key that was not visited, the thread of the command does this for that key.
-//! The `snapshot` thread also writes the queue to the file or to the replicas.
+//! A snapshot begins with *exclusive access*, during which no command runs. That moment determines its replication
+//! offset. Commands then resume, while the `snapshot` thread visits each slot in turn, encodes its keys and puts them
+//! into a queue. If a command is about to change a key that has not been visited, the command's thread encodes and
+//! queues that key first. The `snapshot` thread also writes the queue to the file or to the replicas.
 //!
 //! ```text
 //!  snapshot thread, visits all slots ──┐
@@ -281,7 +281,7 @@ impl Snapshots {
         result.map(drop)
     }
 
-    /// Begins a snapshot.
+    /// Captures the server state that a snapshot needs besides the keys, and creates its key collector.
     fn moment(
         &self,
         sole: &SoleAccess<'_>,
@@ -344,7 +344,7 @@ impl Snapshots {
                     if result.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
                 });
                 result?;
-                // Commands may have added keys after the last slot.
+                // Write the queue once more, because commands may have queued keys since the last slot was visited.
                 write_queue(is_wanted, &mut || _ = throttle.pause_if_due())?;
             }
             TraversalMode::Alone => {

@@ -77,7 +77,8 @@ impl SearchService {
         if let Some(rounds) = query.request.rounds {
             match self.aggregate_in(rounds, query, place) {
                 Ok(Some(table)) => return Ok(table),
-                // Fall back to a single round, which is correct despite concurrent writes, and works with older nodes.
+                // Two rounds (select, then load) failed, so fall back to one. A single round is correct despite
+                // concurrent writes, and works with older nodes.
                 Ok(None) | Err(SearchError::Refused { .. }) => {}
                 Err(error) => return Err(error),
             }

@@ -6,7 +6,7 @@ thread_local! {
     static NANOS_OF_OTHER_NODES: Cell<u64> = const { Cell::new(0) };
 }
 
-/// Returns the CPU time of this thread, without the indexing that it has done for writers.
+/// Returns this thread's CPU time, excluding time spent on indexing that was charged to the writing users.
 fn thread_cpu_nanos() -> u64 {
     os::clock::thread_cpu_nanos() - store::nanos_charged_to_writers()
 }

@@ -4,8 +4,8 @@
 //! index and deadline. Each kind of command implements [`ShardRequest`].
 //!
 //! ```text
-//!  FT.SEARCH ─▶ a thread `search` ─▶ local ────────────────────────────────────────▶ reply by mail
-//!            ╰▶ a thread `gather` ─▶ shards ─┬─ local                      ─┬─ merge ─▶ reply by mail
+//!  FT.SEARCH ─▶ a `search` thread ─▶ local ────────────────────────────────────────▶ reply via the IO thread
+//!            ╰▶ a `gather` thread ─▶ shards ─┬─ local                      ─┬─ merge ─▶ reply via the IO thread
 //!               (in a cluster)               ╰─ peers: FT._SHARD ─▶ local  ─╯
 //! ```
 //!
@@ -80,7 +80,7 @@ pub struct SearchService {
     cluster: Option<Arc<Cluster>>,
     searching: Pool,
     gathering: Pool,
-    /// Updates the indexes that writers wait for.
+    /// The pool that catches up lagging indexes while writing clients are blocked on them.
     helping: Pool,
     tls: Arc<Tls>,
     idle: IdleConnections<Socket>,

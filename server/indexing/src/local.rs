@@ -14,7 +14,7 @@ use store::{IndexAccess, LiveIndex, RequiredFields, WrittenKeys, with_source};
 
 /// The maximum number of retries when a hit stops matching before its content is read.
 pub(crate) const MAX_RETRIES: usize = 2;
-/// The number of hits read each time the gate is locked.
+/// The number of hits to read before letting commands that need exclusive access run.
 const STEP_HITS: usize = 64;
 /// FT.INFO waits this long for pending changes.
 const STATS_TIMEOUT_MS: u64 = 100;

@@ -2,12 +2,14 @@
 //!
 //! ```text
 //! FT._SHARD DIGEST                                                              ─▶ the digest of the catalog
-//! FT._SHARD TEMPORARY index                                                     ─▶ that option in ms or 0, for `balas restore`
-//! FT._SHARD DEFINITION index                                                    ─▶ the arguments of FT.CREATE, for the same
+//! FT._SHARD TEMPORARY index                                                     ─▶ the idle limit in ms, or 0
+//! FT._SHARD DEFINITION index                                                    ─▶ the arguments of FT.CREATE
 //! FT._SHARD INFO index version                                                  ─▶ [statistics, fraction scanned]
 //! FT._SHARD question index version timeout slots count key… count pattern… argument…
 //!                                                              ─▶ [part, [first last … nanos], [target slot …], [key …]]
 //! ```
+//!
+//! `balas restore` uses TEMPORARY and DEFINITION. `question` is the kind of request, such as SEARCH or AGGREGATE.
 //!
 //! An empty `slots` selects the receiver's own slots. The listed keys are excluded. The pattern count is -1 if the user
 //! may read all keys. `nanos` is the CPU time spent on the response. Older releases neither send nor read it.

@@ -61,7 +61,7 @@ impl Pool {
         Ok(())
     }
 
-    /// Starts the jobs that wait behind others which have become slow.
+    /// Starts queued jobs that may run now because the jobs ahead of them count as slow.
     pub(crate) fn cron(&self) {
         let mut state = self.0.state.lock();
         Vec::from_iter(state.lanes.keys().copied())

@@ -161,7 +161,8 @@ impl SearchService {
             self.other_owners().iter().map(|node| self.send(node, &command, &deadline)).collect();
         calls.into_iter().map(|call| call.reply(|_| Some(()))).fold(Ok(()), Result::and)?;
         if owners != self.owners_by_slot() {
-            // Keys may have moved to a shard that had finished.
+            // Slot ownership has changed, so keys may have moved to a shard that had already deleted its own. Start
+            // again.
             return self.purge_and_drop(index, RemovalReason::Deleted);
         }
         self.drop_everywhere(index)

@@ -1,4 +1,5 @@
-//! Propagates the index catalog to all masters. Replicas receive it through the write log.
+//! Propagates the index catalog (index definitions, aliases and word lists) to all masters. Replicas receive it through
+//! the replication stream.
 //!
 //! A master sends its catalog after a change, and to newly discovered masters. Once a second, it also compares catalogs
 //! with one other master, which may have restarted without its data.

@@ -1,4 +1,5 @@
-//! Runs the [catalog change protocol](crate::order), providing its networking and clocks.
+//! Runs the [catalog change protocol](crate::order), providing its networking and clocks. A master changes the catalog
+//! of index definitions only during its *turn*: a versioned, temporary lock granted by a majority of the slot owners.
 //!
 //! ```text
 //! FT._SHARD DIGEST sender BEGIN version checksum  ─▶ [the last version so far, the catalog or "" if it is equal]
@@ -49,7 +50,8 @@ impl ChangeCoordinator {
         self.voter.lock().has_granted(version)
     }
 
-    /// Resets a replica's voter, because its master may have granted any version up to the current time.
+    /// Called on a replica to refuse all versions up to the current time. Versions follow the wall clock, and the
+    /// master may have granted any of them.
     pub(crate) fn follow_master(&self) {
         *self.voter.lock() = Voter::new(clock::now_ms());
     }

@@ -95,7 +95,8 @@ pub(crate) enum Op {
     MulRK,
     DivRK,
     ModRK,
-    /// The constant is not zero, so comparing bits is enough.
+    /// [`Op::Equal`] with a constant other than zero. Comparing bits is enough, because only 0.0 and -0.0 are equal
+    /// with different bits.
     EqualRK,
     LessRR,
     LessEqualRR,
@@ -139,7 +140,7 @@ impl Op {
     }
 }
 
-/// Rounds down. For positive numbers this avoids a call, which x86-64 needs without SSE 4.1.
+/// Rounds down. For positive numbers, this avoids the library call that `f64::floor` makes on x86-64 without SSE 4.1.
 #[inline]
 pub(crate) fn floor(number: f64) -> f64 {
     /// Every double of at least this magnitude is an integer.

@@ -200,7 +200,8 @@ impl<T: Copy> Buffer<T> {
     fn grow(&mut self, count: usize) -> Result<()> {
         const FIRST_BYTES: usize = 128;
         let needed = self.items.len().saturating_add(count);
-        // Near the limit, doubling would refuse data that fits.
+        // Cap the growth at the remaining memory. Otherwise, doubling the capacity could exceed the limit even though
+        // the data fits.
         let free = self.meter.limit_bytes.get().saturating_sub(self.meter.used_bytes()) / size_of::<T>();
         let doubled = (self.items.capacity() * 2).max(FIRST_BYTES / size_of::<T>());
         self.reallocate(needed.max(doubled.min(free)))

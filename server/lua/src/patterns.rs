@@ -370,8 +370,7 @@ impl Matcher<'_> {
         Ok(len)
     }
 
-    /// Takes entries from the stack until there is another way to match. Returns [`Step::Mismatch`] if there is
-    /// none.
+    /// Pops the backtracking stack until it finds an untried alternative. Returns [`Step::Mismatch`] if there is none.
     fn backtrack(&mut self) -> Result<Step, MatchError> {
         while let Some(entry) = self.work.backtracks.pop() {
             match entry {

@@ -244,7 +244,7 @@ impl From<f64> for Value {
 impl From<usize> for Value {
     #[inline]
     fn from(number: usize) -> Value {
-        // The signed conversion is one instruction.
+        // Convert through `i64`, because a signed conversion to `f64` takes only one instruction.
         Value::ordinary(number as i64 as f64)
     }
 }

@@ -175,8 +175,8 @@ impl Export<'_> {
         cluster.with(|machine, cx| machine.hold_slots(cx, name));
         self.forward_until(|export| export.task.is_held())?;
         job.set_state(State::FailoverPaused);
-        // The last writes must be committed first: a node that gives away its last slot becomes a replica, and could not confirm
-        // them any more.
+        // Wait until the last writes are committed. A node that gives away its last slot becomes a replica, and could
+        // then no longer acknowledge those writes to its clients.
         let end = data.log().end();
         let ticket = data.commits().ticket_for_all(data.log());
         self.forward_until(|export| {
@@ -206,8 +206,9 @@ impl Export<'_> {
             }
             if !is_late && self.out.watch.is_overdue() {
                 is_late = true;
-                // A Balas target gets the slots only after responding on the bus. Any other target either takes them or
-                // closes the connection.
+                // A Balas target gets the slots only after responding on the bus, so the migration may still be
+                // aborted. For any other target, half-close the connection, so that it either takes the slots or
+                // disconnects.
                 task.give_up(Failure::HoldTimeout);
                 if !link.peer.is_balas {
                     link.socket.end_output();

@@ -20,8 +20,8 @@ const COUNT_INTERVAL_MS: i64 = 100;
 
 /// Runs the commands of a migration.
 pub trait Applier {
-    /// Starts a batch of commands. Must be called each time this thread acquires exclusive access, or the lock that
-    /// prevents it.
+    /// Starts a batch of commands. Must be called each time this thread acquires either exclusive access (which stops
+    /// all other commands) or the lock that keeps other threads from getting it.
     fn begin_batch(&mut self);
 
     /// Runs a command. `slot` is the slot of its first argument, if that is a key.
@@ -64,7 +64,7 @@ struct Import<'t> {
     has_keys: bool,
     /// Set while the import has keys and this node cannot evict, so that a lack of memory fails the import, not clients' writes.
     eviction_pause: Option<EvictionPause<'t>>,
-    /// The end of the snapshot in the write log.
+    /// The write log offset at which the imported snapshot ends.
     snapshot_end: Option<u64>,
     /// The furthest progress since the snapshot ended, and the monotonic time at which it was reached.
     progress: Option<(Progress, i64)>,
@@ -224,8 +224,8 @@ impl Import<'_> {
         }
         job.set_state(State::FailoverGranted);
         self.await_shard()?;
-        // Stop shielding clients from the memory limit, because the imported keys cannot be freed until ownership is
-        // decided.
+        // From here on, the memory limit applies to clients again: the import cannot be aborted to free its keys until
+        // ownership is decided.
         self.eviction_pause = None;
         let has_stock_peer = !self.link.peer.is_balas;
         cluster.with(|machine, cx| machine.prepare_import(cx, &job.name, has_stock_peer));

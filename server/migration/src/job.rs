@@ -99,13 +99,13 @@ pub struct Job {
     pub(crate) bytes: AtomicU64,
     /// The memory size of the keys to import, if the source has reported it.
     pub(crate) announced_bytes: AtomicU64,
-    /// The import was admitted because keys with an expiry time can be evicted for it.
+    /// The import was accepted on the assumption that keys with an expiry time can be evicted to make room for it.
     pub(crate) evicts_volatile: AtomicBool,
     /// The size of the writes that an export has not sent yet.
     pub(crate) lag_bytes: AtomicU64,
     /// The size of the values that the snapshot of an export has copied, because commands were about to change them.
     pub(crate) copied_bytes: AtomicU64,
-    /// How long commands for the slots have waited.
+    /// How long commands for the slots were paused during the handover.
     pub(crate) hold_micros: AtomicU64,
 }
 
@@ -215,7 +215,7 @@ impl Job {
         self.status.lock().failure.get_or_insert(why);
     }
 
-    /// Ends this request job, because the `import` that it asked for has started.
+    /// Ends a job that requested an import, because that import has started as the job `import`.
     pub(crate) fn hand_over_to(&self, import: &Job) {
         import.status.lock().failure = self.failure();
         self.set_state(State::Success);

@@ -64,7 +64,7 @@ pub struct Totals {
     pub failed: u64,
     /// The bytes that migrations have sent and received.
     pub bytes: u64,
-    /// How long commands for the slots of the last export have waited.
+    /// How long commands were paused during the handover of the last export.
     pub last_hold_micros: u64,
 }
 
@@ -233,7 +233,8 @@ impl Migrations {
         if !self.cluster.has_transfers() || self.data.is_replica() || self.data.loading().is_alone() {
             return;
         }
-        // The jobs are read before the transfers, because a job ends after its transfer.
+        // Read the running jobs before the state machine's migrations. A job ends after its migration, so in the
+        // opposite order, a migration that has just finished would look inherited.
         let running: Vec<MigrationId> =
             jobs.iter().filter(|job| job.is_running()).map(|job| job.name).collect();
         let mut inherited: Vec<Transfer> =

@@ -11,8 +11,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use store::Invalidations;
 use store::{MemoryLimitAction, import_overshoot_bytes};
 
-/// The memory that a target keeps free if it cannot evict. It covers what a failed import cannot release: a single key
-/// can allocate a database's slots, and deleting the imported keys fills the backlog.
+/// The memory that a target keeps free if it cannot evict. It covers what a failed import cannot release: the first key
+/// in a database allocates that database's per-slot tables, and deleting the imported keys fills the replication
+/// backlog.
 const SPARE_BYTES: u64 = 2 << 20;
 /// The approximate memory that a key takes in its hash table.
 const TABLE_BYTES_PER_KEY: u64 = 12;
@@ -87,8 +88,8 @@ impl JobContext<'_> {
     /// Fails if an additional `bytes` would not fit, even after evictions. `announced` is the size of the whole import,
     /// if known.
     pub(crate) fn require_room(&self, bytes: u64, announced: MemorySize) -> Result<(), Failure> {
-        // An import that was admitted because of eviction stays on that path, even after the last volatile key is
-        // evicted.
+        // An import that was accepted because keys could be evicted keeps using the eviction check below, even after
+        // the last volatile key is gone.
         if !self.can_evict() && !self.job.evicts_volatile.load(Relaxed) {
             let is_full = self.data.lacks_room_for(bytes.saturating_add(SPARE_BYTES));
             return if is_full { Err(Failure::OutOfMemory) } else { Ok(()) };
@@ -113,7 +114,8 @@ impl JobContext<'_> {
         Ok(())
     }
 
-    /// Whether the import must wait near the limit, so that nothing fails or is evicted for strings that will shrink.
+    /// Whether the import must wait because memory is nearly full and strings are about to be compressed. Waiting
+    /// avoids needless failures and evictions.
     pub(crate) fn must_await_compression(&self) -> bool {
         /// The memory that the commands from one socket read may add.
         const NEXT_BYTES: u64 = 256 << 10;

@@ -126,8 +126,8 @@ impl<'l> PendingWrites<'l> {
     }
 }
 
-/// Extracts SPEXPIREAT from the EVAL wrapper that lets older servers ignore it. A target without that command must fail
-/// instead.
+/// Extracts SPEXPIREAT from the EVAL wrapper that lets older servers ignore it. A target that lacks the command must
+/// fail the migration instead of silently losing the expiry.
 fn unwrapped_expiry(argv: Argv<'_>) -> Option<Vec<u8>> {
     let plan = WrappedCommand::of(argv).filter(|plan| plan.first.as_argv().name() == b"SPEXPIREAT")?;
     let mut command = Vec::new();

@@ -14,7 +14,7 @@ const PERIOD: Duration = Duration::from_millis(100);
 const IDLE_PERIOD: Duration = Duration::from_secs(60);
 /// An IO thread is considered busy once its batch runs this long. It may then have unread acknowledgments.
 const BUSY_MS: i64 = 100;
-/// A status is logged when it has lasted longer than a replica needs to join.
+/// How long a status must persist before it is logged. This is longer than a replica needs to join the in-sync set.
 const LOG_AFTER_MS: i64 = 700;
 
 const OFF: &str = "off";
@@ -27,7 +27,7 @@ const NO_ELECTIONS: &str = "Outside a cluster, replies wait for the in-sync repl
 /// This node's role in synchronous replication, as shown by INFO.
 pub struct InSyncReport {
     pub status: &'static str,
-    /// The replicas in the set: their node IDs in a cluster, and otherwise their addresses.
+    /// The replicas in the in-sync set: their node IDs in a cluster, and otherwise their addresses.
     pub replicas: Vec<String>,
     /// Why the durability guarantee does not hold, or why the shard is waiting.
     pub warning: Option<String>,

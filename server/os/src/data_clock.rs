@@ -1,6 +1,6 @@
 //! The clock for data: TTLs, TIME, stream IDs, and the idle times of keys and pending entries.
 //!
-//! It equals the [wall clock](crate::clock), except on a node of `balas cluster control` whose test has moved it.
+//! It equals the [wall clock](crate::clock), unless a test has shifted it through `balas cluster control`.
 //! Connections, replication, the cluster bus, save points, logs and statistics never use it.
 
 use crate::clock;

@@ -1,4 +1,6 @@
-//! Disables fast failover on systems where a TCP reset can look like an orderly close.
+//! Disables fast failover on systems where a TCP reset can look like an orderly close. Fast failover treats an orderly
+//! close as proof that the peer has exited, but only if both ends compute the same digest of the connection's
+//! addresses.
 
 use protocol::link::EndpointsDigest;
 use std::hash::{BuildHasher, RandomState};

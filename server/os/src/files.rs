@@ -6,12 +6,12 @@ use nix::unistd::{AccessFlags, access};
 use std::io;
 use std::path::Path;
 
-/// Returns the name for SAVE and the save at shutdown.
+/// Returns the temporary file name for SAVE and for the save at shutdown.
 pub fn temporary_dump() -> String {
     format!("temp-{}.rdb", std::process::id())
 }
 
-/// Returns the name for BGSAVE.
+/// Returns the temporary file name for BGSAVE.
 pub fn temporary_background_dump() -> String {
     format!("temp-bgsave-{}.rdb", std::process::id())
 }

@@ -34,7 +34,7 @@ pub fn exceeds_memory(bytes: u64) -> bool {
 pub fn has_memory_for(bytes: u64) -> bool {
     let is_within = |(resource, label)| match getrlimit(resource) {
         Ok((RLIM_INFINITY, _)) | Err(_) => true,
-        // The allocator maps more than it is asked for.
+        // Add a 50% margin, because the allocator maps more memory than it is asked for.
         Ok((limit, _)) => OWN_STATUS.bytes(label).unwrap_or(0) + bytes + bytes / 2 <= limit,
     };
     let of_machine = |label| MEMORY_INFO.bytes(label);

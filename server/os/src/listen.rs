@@ -82,7 +82,8 @@ impl Listeners {
                 }
                 taken.push(addr);
                 let socket = RawSocket::new(Domain::for_address(addr), Type::STREAM, Some(Protocol::TCP))?;
-                // For other addresses, binding is the only way to check that they are local.
+                // The wildcard address and 127.0.0.1 are always local. Test any other address by binding it to an
+                // ephemeral port.
                 let is_everywhere = addr.ip().is_unspecified() || addr.ip() == Ipv4Addr::LOCALHOST;
                 if is_everywhere { Ok(()) } else { socket.bind(&SocketAddr::new(addr.ip(), 0).into()) }
             })?;

@@ -80,7 +80,8 @@ fn counted(bytes: usize) -> i64 {
     types::counted(bytes) as i64
 }
 
-/// Returns the large block in an allocation, or null if the allocation has failed.
+/// Returns the address to hand out for a large allocation, [`LARGE_OFFSET`] bytes past its start. Returns null if the
+/// allocation failed.
 fn block_in(allocation: *mut c_void) -> *mut u8 {
     if allocation.is_null() || allocation == libc::MAP_FAILED {
         return std::ptr::null_mut();
@@ -236,7 +237,8 @@ fn count_for_search(bytes: i64) {
     if rest.abs() < SEARCH_STEP_BYTES {
         return SEARCH_BYTES.set((shared, rest));
     }
-    // A search can free more than it has allocated, such as an old state of its index.
+    // A search can free more than it allocated, for example by dropping an old index version. Do not let its charge go
+    // negative.
     let change = rest.max(-shared);
     // This order ensures that the memory counted toward `maxmemory` is never overstated, even briefly.
     SEARCHES.add(change.max(0));
@@ -259,7 +261,7 @@ pub fn as_data<R>(work: impl FnOnce() -> R) -> R {
     with_line(LINE.with(line_of).min(SHARED), work)
 }
 
-/// Returns the approximate memory allocated by this thread's search.
+/// Returns the approximate number of bytes allocated by this thread's search.
 pub fn search_bytes() -> u64 {
     SEARCH_BYTES.get().0 as u64
 }
@@ -299,8 +301,8 @@ pub fn used_bytes() -> u64 {
     counts.map(|count| count.load(Ordering::Relaxed)).sum::<i64>().max(0) as u64
 }
 
-/// Returns what this thread has allocated, less what it has freed. Unlike [`used_bytes`], this reads no counter of another
-/// thread.
+/// Returns the bytes that this thread has allocated minus those it has freed. This reads only one counter, so it is
+/// cheaper than [`used_bytes`]. If the thread uses the shared counter, the result includes other threads.
 #[inline]
 pub fn allocated_by_thread() -> i64 {
     COUNTS[LINE.try_with(line_of).unwrap_or(SHARED).min(SHARED)].load(Ordering::Relaxed)

@@ -24,7 +24,7 @@ pub struct ShutdownOptions {
     pub force: bool,
     /// Fail if this is a master with slots, unless `force` is set.
     pub safe: bool,
-    /// A master of a cluster lets a replica take over first.
+    /// If this node is a master, fail over to a replica before exiting.
     pub failover: bool,
 }
 
@@ -74,7 +74,7 @@ impl Shutdown {
     /// Requests a shutdown. Returns true if one was already requested or in progress.
     pub fn ask(&self, how: ShutdownOptions, client: Option<u64>) -> bool {
         let mut state = self.state.lock();
-        // An aborted shutdown may not have ended yet.
+        // An aborted shutdown may still be winding down. It must not block a new request.
         let again = state.under_way && !state.aborted || state.asked.is_some();
         if !again {
             state.asked = Some(how);

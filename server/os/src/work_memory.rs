@@ -1,5 +1,5 @@
-//! Accounts for the memory of work in progress. It is part of used memory, but does not count toward `maxmemory`,
-//! because evicting keys would not free it, and often increases it.
+//! Accounts for temporary working memory, such as data retained by a snapshot. This memory is part of `used_memory` but
+//! does not count toward `maxmemory`, because evicting keys would not free it and would often increase it.
 
 use crossbeam_utils::CachePadded;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};

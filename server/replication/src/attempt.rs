@@ -31,7 +31,7 @@ impl LinkAttempt<'_> {
         self.lock_target().map(drop)
     }
 
-    /// Locks the target. Fails if the master has changed.
+    /// Locks the state that records which master this node follows. Fails if the master has changed.
     pub(crate) fn lock_target(&self) -> io::Result<OrderedGuard<'_, ReplicationTarget>> {
         let target = self.replication.target.lock();
         let is_current = target.generation == self.generation;

@@ -12,8 +12,8 @@
 //!
 //! The third case exists because a replica forwards its master's stream unchanged, to preserve the offsets.
 //!
-//! A dialect is *present* while one of its replicas is connected or can still resume from the backlog. Only then is the
-//! log checked or wrapped for it.
+//! A dialect is *present* while one of its replicas is connected or can still resume from the backlog. Commands are
+//! checked for compatibility, or wrapped in scripts, only for present dialects.
 //!
 //! Redis 7.0 to 7.4 do not report their version. Such a replica counts as Redis 7.2, unless its last snapshot had
 //! expiring fields. Redis 8.0 to 8.12 are also indistinguishable, and count as Redis 8.8. They get a newer snapshot
@@ -204,7 +204,8 @@ impl ReplicaDialects {
 /// Whether a replica can apply an entry of the log.
 fn applies(dialect: Dialect, entry: LogEntry<'_>) -> bool {
     let is = |name: &[u8]| entry.argv.name().eq_ignore_ascii_case(name);
-    // This replica may be Redis 7.4. If it is not, it loses nothing but the expiry.
+    // Allow these commands, because a replica counted as Redis 7.2 may really be 7.4. If it is not, it loses only the
+    // expiry.
     let is_harmless =
         dialect == Dialect::Redis72 && !entry.in_transaction && (is(b"HPEXPIREAT") || is(b"HPERSIST"));
     let rules =
@@ -223,7 +224,8 @@ impl Replication {
     /// Fails if a replica of this dialect cannot read the dataset.
     pub(crate) fn check_readable(&self, dialect: Option<Dialect>) -> Result<(), IncompatibleReplica> {
         let Some(dialect) = dialect else { return Ok(()) };
-        // Redis 8 does not report its version, and flushes its keys before rejecting a newer snapshot.
+        // Assume a version newer than 8.8 only if the data directory uses its dialect. Redis 8 does not report its
+        // version, and flushes its keys before rejecting a snapshot that is too new.
         let own = self.disk.saves().dialect().get(&self.settings());
         let dialect = if dialect == Dialect::Redis88 && own.reads(dialect) { own } else { dialect };
         dialect

@@ -1,4 +1,5 @@
-//! Recognizes the RDB file that the [record](super::record) refers to.
+//! Fingerprints the RDB file, so that a restarted node can tell whether it is the file that the [restart
+//! record](super::record) describes.
 
 use config::Settings;
 use std::fs::File;
@@ -9,9 +10,9 @@ const TAIL_BYTES: u64 = 4096;
 /// What identifies an RDB file, besides its size.
 #[derive(Clone, Copy)]
 pub(crate) enum DumpId {
-    /// A checksum of its end, which includes the file's own CRC. A copy counts as the same file.
+    /// A checksum of the file's last bytes, which include its own CRC. A copy counts as the same file.
     Content,
-    /// Its modification time. An operator can make it count as another file with `touch`.
+    /// The file's modification time. After `touch`, it counts as a different file.
     Modified,
 }
 
@@ -26,7 +27,8 @@ impl DumpId {
             DumpId::Content => {
                 let mut tail = vec![0; len.min(TAIL_BYTES) as usize];
                 file.read_exact_at(&mut tail, len.saturating_sub(TAIL_BYTES)).ok()?;
-                // In file order, the result would be 0 for every small file, because it ends with its own CRC.
+                // Reverse the bytes. Otherwise, the checksum would be 0 for every small file, because the file ends
+                // with its own CRC.
                 tail.reverse();
                 Some(format!("{len}:{:x}", persistence::crc64::crc64(0, &tail)))
             }

@@ -57,7 +57,8 @@ impl SnapshotKind {
         (self.diskless, self.functions_only) == (other.diskless, other.functions_only)
     }
 
-    /// Returns the newest dialect that the replica may support, or `None` if it supports all.
+    /// Returns the newest dialect (server version's data format) that the replica may support, or `None` if it supports
+    /// all.
     fn newest_dialect(self) -> Option<Dialect> {
         match self.recipient {
             Recipient::OwnFiles | Recipient::Balas => None,
@@ -432,7 +433,7 @@ impl Replication {
         let mut group = group.into_inner();
         {
             let _exclusive = self.gate.enter_exclusive();
-            // Without an offset, no other replica can join.
+            // Clear the offset, so that no more replicas can join this snapshot.
             if let Some(running) = &mut *self.full_syncs.running.lock() {
                 running.offset = None;
                 group.append(&mut running.joined);

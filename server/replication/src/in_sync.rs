@@ -133,7 +133,7 @@ impl Replication {
         let rule = rule.as_ref().filter(|_| !self.is_replica());
         let progress = rule.map(|CommitRule { awaited, is_in_force }| {
             let replicas = self.replicas.lock();
-            // The newest connection counts, because an old one of the same replica may still be listed.
+            // Use each replica's newest connection, because an older one may still be listed.
             let newest = |name: &String| replicas.values().rfind(|replica| replica.name == *name);
             let reached =
                 awaited.iter().map(|name| newest(name).and_then(|replica| replica.safe_offset).unwrap_or(0));
@@ -172,8 +172,8 @@ impl Replication {
         self.in_sync.bell.wait(at_most);
     }
 
-    /// Returns the input for a roster review: this master's state, and the names and acknowledged offsets of the online
-    /// replicas.
+    /// Returns the input for reviewing which replicas are in sync: this master's state, and the names and acknowledged
+    /// offsets of the online replicas.
     pub fn round(&self, is_busy: bool) -> (ReviewRound, Vec<(String, u64)>) {
         let round = ReviewRound {
             now_ms: clock::steady_ms(),

@@ -27,7 +27,8 @@ pub(crate) struct JsonReaders {
     valkey_only_end: AtomicU64,
 }
 
-/// Registers, until dropped, a log reader that may be Valkey and is not a replica.
+/// A guard that registers a reader of the write log that may run Valkey but is not a replica, such as a migration
+/// target.
 pub struct ValkeyReader(Arc<AtomicUsize>);
 
 impl Drop for ValkeyReader {

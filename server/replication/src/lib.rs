@@ -117,7 +117,8 @@ pub struct Replication {
     watched: Option<Mutex<sentinel::SentinelWatch>>,
     /// When writes began waiting for the Sentinels' confirmation, by [`clock::steady_ms`].
     held_since_ms: AtomicI64,
-    /// The `roll-call` thread is running.
+    /// The `roll-call` thread, which announces this server to its former peers after it loses its Sentinels, is
+    /// running.
     is_in_roll_call: AtomicBool,
     /// See [`SentinelMonitoring::note_login`].
     shares_password: AtomicBool,
@@ -258,7 +259,8 @@ impl Replication {
             self.watched().inspect(|watched| watched.link_ended(conn));
         }
         if conn.feed().is_some() {
-            // Closing would not end the connection, because the `snapshot` thread may have another handle for the socket.
+            // Shut the socket down. Closing it would not end the connection, because the `snapshot` thread may have
+            // another handle to it.
             conn.socket().shutdown();
             self.replica_gone(conn.session().id());
         }
@@ -320,7 +322,7 @@ impl Replication {
         self.sent_offset.store(end, Ordering::Release);
     }
 
-    /// Disconnects all replicas, because the following writes belong to another history. They can reconnect
+    /// Disconnects all replicas, because later writes belong to a different replication ID. The replicas can reconnect
     /// and continue with a partial resync.
     pub(crate) fn close_feeds(&self, _: ExclusiveProof<'_>) {
         self.feeds.load().iter().for_each(|feed| feed.close());

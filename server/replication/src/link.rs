@@ -113,8 +113,8 @@ pub(crate) fn announce_address(wire: &mut Peer<'_>, settings: &Settings) -> io::
 }
 
 impl LinkAttempt<'_> {
-    /// Logs a routine step. While this replica refuses its master, the level is lowered, because one warning covers all
-    /// attempts.
+    /// Logs a routine connection step. Uses a lower log level while this replica refuses to sync from a master that has
+    /// lost data, because one warning covers all those attempts.
     fn log_step(&self, text: &str) {
         if self.replication.master_lost_data() { log::verbose(text) } else { log::notice(text) }
     }
@@ -178,8 +178,8 @@ impl LinkAttempt<'_> {
         };
         keeping_alive(&mut wire, |_| self.keep_files(verdict.lineage(), true))?;
         replication.link_state.store(LinkState::Sync);
-        // A candidate sets `must_keep_data` before reading the link state, so either the election or this sync backs
-        // off.
+        // An election sets `must_keep_data` and then reads the link state, and this thread does the reverse. The fence
+        // ensures that at least one sees the other and backs off.
         std::sync::atomic::fence(Ordering::SeqCst);
         if replication.in_sync.must_keep_data.load(Ordering::SeqCst) {
             return Err(sync_error("This replica is a failover candidate, so it keeps its data."));

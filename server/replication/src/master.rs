@@ -44,7 +44,7 @@ impl Replication {
         let Some(socket) = second_handle(conn) else { return };
         let handshake = conn.session().replica();
         let functions_only = handshake.is_some_and(|said| said.functions_only);
-        // A snapshot without keys must not be kept as the RDB file.
+        // Stream a functions-only snapshot directly, because a file without keys must not become this node's RDB file.
         let diskless = !needs_length && (functions_only || self.settings().repl_diskless_sync);
         let kind = SnapshotKind {
             diskless,
@@ -195,7 +195,7 @@ impl Replication {
             && replid == self.data.history().ids().replid.as_bytes()
     }
 
-    /// Whether this node has all writes of a replica that asks for `offset` of the history `replid`.
+    /// Whether this node has every write that a replica has, given the `replid` and `offset` in the replica's PSYNC.
     pub fn has_all_before(&self, replid: &[u8], offset: i64) -> bool {
         let lineage = self.lineage();
         let term = lineage.find(&String::from_utf8_lossy(replid)).map(|at| &lineage.terms[at]);

@@ -8,11 +8,14 @@
 //!  REPLCONF history REPLID      ──▶   +NODE-ID LOSS OFFSET LINEAGE    `-` means no ID or no offset
 //! ```
 //!
-//! A master whose shard persists nothing adds the word `balas-no-files`, and one that was [recovered](crate::recovery) says when.
-//! OFFSET is where the master has left the term REPLID. LOSS is for replicas that do not read the lineage. Of other servers,
-//! INFO shows a part of the lineage. If the link may not use INFO, only a snapshot without keys shows a loss.
+//! OFFSET is where the term REPLID ended on the master. LOSS summarizes whether the master has lost data, for older
+//! replicas that do not read LINEAGE. The master appends `balas-no-files` if its shard persists nothing, and the age of
+//! its last [recovery](crate::recovery) if there was one.
 //!
-//! A replica that [outranks](Lineage::outranks) its master refuses it, and waits to be promoted.
+//! For a Redis or Valkey master, the replica infers part of the lineage from INFO. If it may not run INFO, the only
+//! sign of data loss is a snapshot without keys.
+//!
+//! A replica whose data [outranks](Lineage::outranks) its master's refuses to sync, and waits to be promoted.
 
 use crate::Replication;
 use crate::attempt::{LinkAttempt, sync_error};
@@ -231,7 +234,8 @@ impl LinkAttempt<'_> {
         if target.consent != SyncConsent::Given {
             let has_claim = target.has_history() || target.loaded.are_foreign && master.is_blank;
             let may_refuse = is_restored || has_claim && can_take_over;
-            // Outside a cluster, a configuration file can make a master the replica of its predecessor.
+            // Outside a cluster, an outdated configuration file can tell a master to replicate from the node that it
+            // replaced.
             let is_successor = target.was_master && self.master.node_id.is_none() && own.succeeds(master);
             if may_refuse
                 && (is_successor || own.outranks(master, replication.ever_synced.load(Ordering::Relaxed)))

@@ -23,14 +23,15 @@ struct BeforeSync {
     is_master_blank: bool,
     /// This node is in a cluster, or monitored by Sentinels.
     is_member: bool,
-    /// This node has keys of the master's shard. A cluster replica that changes shards leaves its keys with its former master.
+    /// This node has keys that belong to the master's shard. False for a cluster replica that changes shards, because
+    /// its former master still has those keys.
     has_keys_of_shard: bool,
 }
 
 /// How the master's dataset relates to this node's.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum MasterData {
-    /// The master reports no lineage, or this node has none to compare.
+    /// The datasets cannot be compared, because one side's *lineage* (its sequence of replication IDs) is unknown.
     Unknown,
     HasAllWrites,
     LacksWrites,
@@ -40,7 +41,8 @@ enum MasterData {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Reason {
     ReplacedFiles,
-    /// The files may be an import. A crash before the record was updated looks the same.
+    /// The files match no recorded replication history. An operator may have imported them, or the node crashed before
+    /// recording them.
     UnrecordedData,
     UniqueWrites,
     Superseded,
@@ -50,7 +52,8 @@ impl BeforeSync {
     fn reason_to_keep(self) -> Option<Reason> {
         let is_continued = self.master == MasterData::HasAllWrites;
         if is_continued && self.loaded.have_new_writes {
-            // A master that has this node's own writes has also accepted the data that it had loaded.
+            // The master has the writes that this node made after loading its files, so it also has the data in those
+            // files.
             None
         } else if matches!(self.start, FileOrigin::Replaced | FileOrigin::Restored) {
             Some(Reason::ReplacedFiles)
@@ -121,7 +124,8 @@ impl LinkAttempt<'_> {
         let why = reason.text(&format!("{}:{}", self.master.host, self.master.port));
         let exclusive = self.enter_exclusive()?;
         match replication.set_files_aside(exclusive.proof(), retention, &why) {
-            // No sync can change the files in a read-only directory.
+            // Permission errors do not block the sync, because it cannot overwrite files in a read-only directory
+            // either.
             Err(error)
                 if !has_consent
                     && !matches!(
@@ -152,7 +156,8 @@ impl Replication {
     pub fn keep_files_with_foreign_keys(&self, proof: ExclusiveProof<'_>) {
         self.target.lock().loaded.as_master = false;
         let why = "This node has keys of slots that belong to other masters, and deletes them.";
-        // The error is logged. The keys must go anyway, because the slots could return.
+        // The error has been logged. The keys must be deleted anyway, or they would reappear if this node regained the
+        // slots.
         let _ = self.set_files_aside(proof, FileRetention::Unique, why);
     }
 
@@ -174,7 +179,7 @@ impl Replication {
             Ok(None) => format!("{why} It has no data files to keep."),
             Err(error) => format!("{why} Its old files can't be kept: {}", strerror(error)),
         });
-        // The `record` thread deletes the sets that exceed the limits.
+        // Wake the `record` thread, which deletes older preserved files that exceed the retention limits.
         self.recorder.notify();
         kept.map(drop)
     }

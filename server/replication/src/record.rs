@@ -41,7 +41,7 @@ pub(crate) struct RestartRecord {
     pub served_ms: Option<i64>,
     /// This node is a master, or is a former master that has not accepted another master's data.
     pub was_master: bool,
-    /// `replicas` lists exactly the replicas that were connected at shutdown. No other server can have won a fast
+    /// `replicas` lists exactly the replicas that were connected at shutdown, so no unlisted server can have won a fast
     /// failover.
     pub has_final_replicas: bool,
     /// Persistence is disabled on this node, its master and all its replicas.
@@ -52,7 +52,7 @@ pub(crate) struct RestartRecord {
     pub is_unchanged: bool,
     /// The masters and replicas that this server has had under Sentinel, the earliest first.
     pub peers: Vec<Address>,
-    /// The peers that have not connected since an operator chose the dataset of this server.
+    /// The peers that have not connected since an operator declared this server's dataset authoritative.
     pub overruled: Vec<Address>,
     /// Under Sentinel: this server's most recent replicas, which are named in the log while it waits for them.
     pub replicas: Vec<Address>,
@@ -76,7 +76,8 @@ pub(crate) enum ShutdownKind {
 pub(crate) struct RestartAssessment {
     /// The lineage of the files.
     pub lineage: Lineage,
-    /// The new term is provisional: a replica that is ahead of the files has writes that this node has lost by accident.
+    /// The node may have lost writes by accident, so its new term is *provisional*: a replica that is ahead of the
+    /// files may refuse to sync and take over.
     pub is_provisional: bool,
     /// The files contain all of the previous process's writes, unless there was a power failure.
     pub is_complete: bool,
@@ -120,7 +121,8 @@ impl RestartRecord {
         };
         let is_provisional = match lineage.start {
             FileOrigin::Replaced | FileOrigin::Restored => false,
-            // An AOF without a valid seal has no offset to compare, so the new term is provisional only if the last one was.
+            // An AOF without a valid offset annotation has no offset to compare, so the new term is provisional only if
+            // the last one was.
             FileOrigin::Own if is_aof && has_keys && point.is_none() => self.lineage.is_provisional(),
             FileOrigin::Own | FileOrigin::Unknown => true,
         };
@@ -223,7 +225,8 @@ impl RestartRecord {
         })
     }
 
-    /// Converts the files of format 3: `replication.state` and `watched-by-sentinels-PORT`. Either text can be empty.
+    /// Builds a record from the two files that older releases wrote (data format 3): `replication.state` and
+    /// `watched-by-sentinels-PORT`. Either text can be empty.
     pub(crate) fn of_format_3(state: &str, rules: &str) -> RestartRecord {
         let record = RestartRecord { rules: RestartRules::parse(rules), ..RestartRecord::default() };
         let words: Vec<&str> = state.strip_suffix('\n').unwrap_or_default().splitn(6, ' ').collect();
@@ -233,7 +236,7 @@ impl RestartRecord {
         RestartRecord {
             lineage: Lineage { terms: terms.collect(), ..Lineage::default() },
             source: rest.first().filter(|_| *role == "replica").map(|name| (*name).to_owned()),
-            // An RDB file without an offset is older than every replica.
+            // Treat an RDB file without an offset as older than any replica's data.
             files_at: Some(Term::provisional("-", 0)),
             ..record
         }

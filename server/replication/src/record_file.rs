@@ -1,5 +1,5 @@
-//! Stores the [record](super::record) in `replication-PORT.state`. The name contains the port, because servers can
-//! share a directory.
+//! Stores the [restart record](super::record), which describes the dataset for the next startup, in
+//! `replication-PORT.state`. The name contains the port, because servers can share a directory.
 
 use crate::record::RestartRecord;
 use config::{Settings, replace_file, strerror};
@@ -28,7 +28,8 @@ impl RecordFile {
         let old = ["replication.state".to_owned(), format!("watched-by-sentinels-{}", settings.own_port())];
         let [state, rules] = old.map(|name| settings.dir.join(name));
         let own = path(settings);
-        // Files of format 3 take precedence: the first save removes them, so any that exist are newer than the record.
+        // Files from older releases (data format 3) take precedence. The first save of a record removes them, so any
+        // that exist are newer than the record.
         match (read(&state), read(&rules), read(&own).map(|text| RestartRecord::parse(&text))) {
             (None, None, Some(Some(record))) => {
                 (RecordFile { saved: Some((own, record.clone())), ..RecordFile::default() }, record)

@@ -1,4 +1,5 @@
-//! Applies the previous process's [record](super::record) at startup, and keeps the record up to date.
+//! Applies the previous process's [restart record](super::record) at startup, and keeps the record up to date. The
+//! record describes the data files and the dataset's *lineage*: the sequence of replication IDs that it has had.
 //!
 //! A master that may have lost writes in a restart begins a *provisional* term (replication ID). Until the term is
 //! *settled*, a replica with newer data can *object*: it refuses to sync, so that it can take over.
@@ -45,8 +46,8 @@ pub(crate) struct Recorder {
     notes: Mutex<RecorderState>,
     /// The saved value of [`RestartRecord::is_intact`].
     says_intact: AtomicBool,
-    /// The loaded files were recorded as intact by the previous process, or an operator has declared them
-    /// authoritative.
+    /// The previous process recorded that the loaded files contain every acknowledged write, or an operator has
+    /// declared them authoritative.
     has_intact_files: AtomicBool,
     bell: WakeSignal,
 }
@@ -211,7 +212,8 @@ impl Replication {
         self.recorder.last.is_cache && self.recorder.last.end != ShutdownKind::Open
     }
 
-    /// Gives the dataset its lineage. `is_marked`: the files had the restore marker.
+    /// Initializes the dataset's lineage from the loaded files and the previous record. `is_marked` means that an
+    /// operator has declared the files authoritative with the restore marker.
     ///
     /// Requires: the dataset is loaded, and no command has used it.
     pub fn note_start(&self, proof: ExclusiveProof<'_>, files: &StartupFiles, is_marked: bool) {
@@ -381,7 +383,7 @@ impl Replication {
         }
     }
 
-    /// Notes that the dataset has no keys at `ahead` bytes after the end of the log.
+    /// If the dataset is empty, records that fact for the offset `ahead` bytes past the end of the log.
     fn note_empty(&self, ahead: u64) {
         let newest = self.lineage().terms.pop();
         let changes = self.data.changes();
@@ -459,7 +461,7 @@ impl Replication {
     fn update_record(&self) {
         // Prevents a change of the role or of the history.
         let no_exclusive = self.gate.enter_background();
-        // Until a full sync has succeeded, the files have the old dataset.
+        // Leave the record unchanged until loading has succeeded, because the files still contain the old dataset.
         if self.data.is_incomplete() {
             return;
         }

@@ -1,16 +1,18 @@
-//! Orders recoveries: an operator's choices of the dataset that a shard keeps.
+//! Decides which of two *recoveries* wins. In a recovery, an operator declares one node's dataset authoritative for its
+//! shard, either with a command or by creating a *restore marker* file before startup.
 //!
-//! A command gives the chosen node a new epoch, so a later epoch overrides it. A restore marker has no epoch. Instead, the node
-//! takes over from any master whose last recovery came before this process started.
+//! A command gives the chosen node a new epoch, so any later epoch overrides that recovery. A restore marker has no
+//! epoch. Instead, the marked node takes over from any master whose last recovery happened before the marked node
+//! started.
 //!
-//! **Invariant:** a replica's dataset is [`Start::Restored`](protocol::lineage::Start) only if this process found the marker.
+//! **Invariant:** a replica's dataset counts as `FileOrigin::Restored` only if this process found the marker.
 
 use crate::Replication;
 use os::{clock, log};
 use threads::ExclusiveProof;
 
-/// Begins the word in the reply to REPLCONF HISTORY that says how long ago the master's last recovery was. An age needs no
-/// synchronized clocks.
+/// The prefix of the field in the REPLCONF HISTORY reply that gives the age of the master's last recovery. Unlike a
+/// timestamp, an age needs no synchronized clocks.
 const AGE_PREFIX: &str = "recovered-ms-ago=";
 
 /// The recoveries of this process. Times are from [`clock::steady_ms`].
@@ -28,7 +30,8 @@ impl Recoveries {
 }
 
 impl Replication {
-    /// Records whether the files that were loaded had the restore marker. Requires: the dataset has its lineage.
+    /// Records whether the loaded files had the restore marker. Requires: the dataset's replication history is
+    /// initialized.
     pub(crate) fn note_marker(&self, has_marker: bool) {
         self.target.lock().recoveries.has_marker = has_marker;
         if self.is_replica() {
@@ -43,7 +46,8 @@ impl Replication {
         recoveries.last_command_ms = Some(clock::steady_ms());
     }
 
-    /// Ends a recovery other than this process's marker, because this node is becoming a replica.
+    /// Stops treating the dataset as authoritative when this node becomes a replica, unless this process found the
+    /// restore marker.
     pub(crate) fn yield_to_later_epoch(&self) {
         let has_marker = self.target.lock().recoveries.has_marker;
         if !has_marker {
@@ -51,7 +55,8 @@ impl Replication {
         }
     }
 
-    /// Ends a restore if the master's reply to REPLCONF HISTORY shows a later recovery.
+    /// Stops treating the dataset as authoritative if the master's REPLCONF HISTORY reply shows a recovery since this
+    /// process started.
     pub(crate) fn yield_to_later_recovery(&self, reply: &str) {
         let age_ms = reply.split(' ').find_map(|word| word.strip_prefix(AGE_PREFIX)?.parse::<i64>().ok());
         let uptime_ms = clock::steady_ms() - self.target.lock().recoveries.started_ms;

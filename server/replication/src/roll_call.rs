@@ -71,7 +71,7 @@ impl Replication {
         Ok(())
     }
 
-    /// Returns the replication IDs in the current lineage, and in the previous process's.
+    /// Returns the replication IDs that the dataset has had, including those recorded by the previous process.
     fn known_replids(&self) -> Vec<String> {
         let terms = self
             .data
@@ -84,9 +84,9 @@ impl Replication {
 
     /// Handles REPLCONF PRESENT.
     ///
-    /// A master ignores former replicas once it has seen as many replicas as before its restart, because the caller may
-    /// then be a clone. A server whose dataset an operator has overruled is still reported, so that it does not remain
-    /// a second master.
+    /// Once a master has seen as many replicas as before its restart, it ignores further former replicas, because they
+    /// may be clones. It still reports a server whose dataset an operator has overruled, so that the Sentinels demote
+    /// that server.
     pub fn note_present(self: &Arc<Self>, address: &str, replids: &str) {
         let known = self.known_replids();
         let is_related = replids.split(',').any(|replid| known.iter().any(|own| own == replid));

@@ -105,7 +105,8 @@ impl Replication {
         let (false, Some((master, session))) = (conn.is_closing(), conn.master_link()) else { return };
         debug_assert!(self.is_replica(), "a master applies the stream of another one");
         let has = |flag| session.last_command_has(flag);
-        // ADMIN keeps Valkey's CLUSTER SETSLOT out of the AOF. A stock server would run it again when it loads the file.
+        // The ADMIN flag keeps Valkey's CLUSTER SETSLOT out of the AOF. Redis or Valkey would run it again when loading
+        // the file.
         let is_stored = has(Flags::WRITE) || !has(Flags::ADMIN) && !has(Flags::NOT_STORED);
         let is_whole = session.multi().is_none();
         if is_whole {

@@ -59,7 +59,7 @@ pub(crate) struct ReplicationTarget {
     /// master's successor.
     /// On a master: its [predecessor](Replication::predecessor).
     pub source: Option<String>,
-    /// When a master drops its predecessor from its record, by [`clock::steady_ms`].
+    /// When this master forgets which master it replaced, by [`clock::steady_ms`].
     pub predecessor_until_ms: i64,
     pub promoted_at: u64,
     /// When this node last served as a master. `linked_ms` is when it last heard from a previous master. Both use
@@ -95,10 +95,11 @@ pub(crate) struct ReplicationTarget {
 /// Whether the master's dataset may replace this node's.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub(crate) enum SyncConsent {
-    /// Undecided: the two lineages are compared before each sync.
+    /// Undecided: the two nodes compare their replication histories before each sync.
     #[default]
     Unasked,
-    /// This node has newer data. `replid` identifies the refused master, if that master does not report its lineage.
+    /// This node has newer data. `replid` identifies the refused master, if that master does not report its replication
+    /// history.
     Refused { replid: String },
     /// An operator wants the master's dataset, whatever it is.
     Given,
@@ -217,7 +218,8 @@ impl Replication {
     }
 
     pub fn standing(&self) -> ElectionEligibility {
-        // Shortly after a planned restart, a successor may still come back with newer writes.
+        // Shortly after a planned restart, a former master does not count as eligible, because its successor may still
+        // come back with newer writes.
         let before_stop_ms = self.recorder.last.served_ms.filter(|_| self.recorder.is_planned_start());
         let target = self.target.lock();
         ElectionEligibility {
@@ -291,7 +293,8 @@ impl Replication {
         self.yield_to_later_epoch();
         let mut target = self.target.lock();
         target.loaded.have_new_writes |= has_written;
-        // A cluster replica starts without a master, so only its record identifies the source of its data.
+        // A cluster replica starts without a master, so only the `source` saved before the restart shows where its data
+        // came from.
         let has_history = target.has_history() || target.master.is_none() && target.source.is_some();
         if !self.is_replica() || is_successor && has_history {
             target.source = is_successor.then(|| master.name());
@@ -491,7 +494,7 @@ impl Replication {
             "This replica cannot apply the stream of its master. It keeps its data, is not promoted automatically, \
              and tries a full resynchronization.",
         );
-        // A part of a transaction may have been applied.
+        // Invalidate the replication position, because part of a transaction may have been applied.
         self.data.history().set_unknown(true);
         target.fail(reason);
         drop(target);

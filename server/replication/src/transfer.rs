@@ -232,7 +232,8 @@ impl LinkAttempt<'_> {
         loaded.map(|loaded| self.keep_dialect(&loaded)).map_err(|error| self.unloadable(&error, ""))
     }
 
-    /// Schedules a BGSAVE if the master's snapshot, which is now the RDB file, is not in the data directory's dialect.
+    /// Schedules a BGSAVE if the master's snapshot, which is now the RDB file, is not in the data directory's
+    /// *dialect*: the RDB variant of the server that an operator can roll back to.
     fn keep_dialect(&self, loaded: &RdbMetadata) {
         let saves = self.replication.disk.saves();
         let settings = self.replication.settings();
@@ -370,7 +371,7 @@ impl LinkAttempt<'_> {
             // This node was promoted while it loaded the snapshot, so its next writes begin a new history.
             replication.data.become_master(exclusive.proof());
         }
-        // The replicas of this node have the old history.
+        // Disconnect this node's replicas, which still have the old dataset.
         replication.close_feeds(exclusive.proof());
         let master = self.master.name();
         log::event!(

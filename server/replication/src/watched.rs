@@ -104,7 +104,8 @@ impl SentinelMonitoring<'_> {
             && replication.has_replicas()
     }
 
-    /// Asks the Sentinels for a coordinated failover, and waits for its end. Returns whether they name another master.
+    /// Asks the Sentinels for a coordinated failover, and waits for it to finish. Returns whether this server has
+    /// become a replica and a Sentinel reports another master.
     pub fn hand_over(&self, deadline_ms: i64, is_aborted: impl Fn() -> bool) -> bool {
         let replication = self.replication;
         let mut until_ms = clock::steady_ms() + HANDOVER_STEP_MS;
@@ -159,7 +160,7 @@ impl SentinelMonitoring<'_> {
         }
     }
 
-    /// Processes the notice of a Sentinel, and returns the reply.
+    /// Processes a Sentinel's message about this server's role, and returns the reply.
     pub fn notice(&self, notice: Notice, session: &Session, acl: &Acl) -> WatchState {
         if !self.replication.is_replica() && !self.replication.failover.is_under_way() {
             self.note_login(session);
@@ -191,7 +192,7 @@ impl SentinelMonitoring<'_> {
         Address::list(waiting)
     }
 
-    /// Whether writes wait for the Sentinels.
+    /// Whether writes are paused until the Sentinels confirm this server's role.
     pub fn is_holding(&self) -> bool {
         self.replication.data.holds().has(HoldOwner::Sentinels)
     }

@@ -61,7 +61,8 @@ pub enum TickResult {
 pub enum CallResult {
     /// The reply is in [`Host::reply`] until [`Host::forget_reply`] is called.
     Replied,
-    /// The command was not run. The text has no error code. The statistics include the error.
+    /// The command was rejected without running. The message has no error code prefix, and the error has already been
+    /// counted in the statistics.
     Refused(&'static str),
     RefusedBy(Vec<u8>),
     /// The script must end.

@@ -44,12 +44,13 @@ impl Scripts {
         self.cjson_of_scripts.reset();
     }
 
-    /// Frees this thread's Lua garbage and removed scripts, because it may not run another script for a long time.
+    /// Frees this thread's Lua garbage and its compiled copies of removed scripts. This cannot wait for the next
+    /// script, because the thread may not run one for a long time.
     pub fn tidy_thread(&self) {
         engine::with(self, lua::Interpreter::tidy);
     }
 
-    /// Compiles a script and adds it to the cache. The error has no error code yet.
+    /// Compiles a script and adds it to the cache. The error message has no error code prefix, such as `ERR`.
     pub fn load(&self, body: &[u8], retention: Retention) -> Result<Arc<Script>, Vec<u8>> {
         let sha = Sha::of(body);
         if let Some(script) = self.cache.get(&sha) {

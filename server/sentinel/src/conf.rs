@@ -222,7 +222,7 @@ const PER_MASTER: [MasterRow; 9] = [
         },
         show: |o| Some(o.reboot_down_after_ms.to_string()),
     },
-    // Redis refuses this directive, so it is only in the file if it is switched off.
+    // Redis rejects this directive, so it is written to the file only if crash detection is disabled.
     MasterRow {
         name: "crash-detection",
         description: "Whether to fail over early when a master's process has exited. Only in Balas.",
@@ -416,8 +416,8 @@ impl Conf {
             ("known-replica", [master, host, port]) => {
                 let master = self.master(master)?;
                 let address = address_of(host, port, resolve)?;
-                // Redis and Valkey Sentinels can write a replica twice, and then reject their own file. They also save
-                // snapshot tools as replicas with port 0.
+                // Skip duplicates and port 0. Redis and Valkey Sentinels can write a replica twice (and then reject
+                // their own file), and they save snapshot tools as replicas with port 0.
                 if address.port != 0 && !master.replicas.contains(&address) {
                     master.replicas.push(address);
                 }
@@ -464,8 +464,8 @@ impl Conf {
     }
 }
 
-/// Keeps only the last of any duplicate statements before `current-epoch`. A Sentinel writes its whole state there,
-/// including statements from included files, which it cannot change.
+/// Keeps only the last of any duplicate statements before `current-epoch`. Duplicates occur because a Sentinel saves
+/// its whole state above that line, repeating statements from included files that it cannot edit.
 fn remove_superseded(statements: &mut Vec<Statement>) {
     let is_end = |statement: &Statement| statement.words[0].eq_ignore_ascii_case("current-epoch");
     let mut later = BTreeSet::new();

@@ -120,8 +120,8 @@ pub struct WatchState {
     /// The number of replicas that this master is waiting for. A Sentinel that knows fewer must not confirm it, because
     /// an unknown replica may have replaced it.
     pub awaited_replicas: usize,
-    /// The server will hold writes after a restart, and is able to become a replica. A Sentinel receives this only
-    /// together with `link`, because Sentinels that send no link treat a refused connection as a crash.
+    /// The server will hold writes after a restart, and is able to become a replica. This is reported only together
+    /// with `link`, because a Sentinel that sends no `link` would treat a mere refused connection as a crash.
     pub allows_fast_failover: bool,
     /// The server is a master that is about to shut down, and asks for a successor.
     pub is_leaving: bool,

@@ -1,6 +1,6 @@
 //! The monitored server's side of a fast failover. The server remembers across restarts that Sentinels monitor it.
-//! Whenever they may have [evidence](protocol::link) that its process has exited, a master holds writes until they
-//! confirm its role.
+//! Whenever they may have [evidence](protocol::link) that its process has exited, a master pauses writes until they
+//! confirm its role. That pause is called a *hold*. Sentinels report the role in periodic messages called *notices*.
 //!
 //! ```text
 //!             loaded as a master               enough Sentinels say "master", REPLICAOF, or time
@@ -54,7 +54,8 @@ pub struct RestartRules {
     pub confirmations: usize,
     /// As a replica, the server keeps its data if its master has lost its own.
     pub keeps_data: bool,
-    /// Without confirmations, writes are held until this many replicas follow, or for `down_after_ms`.
+    /// If the Sentinels do not confirm the role, writes are held until this many replicas have connected, or for
+    /// `down_after_ms`.
     pub replicas: usize,
     pub down_after_ms: i64,
 }
@@ -105,7 +106,7 @@ struct WriteHold {
     /// The deadline for the replicas to connect, because a missing one may be the new master. By then, Redis Sentinels
     /// would also have replaced this server.
     replicas_until_ms: i64,
-    /// The deadline for a replica that may have replaced this server before it started.
+    /// The deadline for hearing from a replica that may have become master while this server was down.
     start_until_ms: i64,
     /// When a Sentinel last waited for a loading server, or when the hold began.
     renewed_ms: i64,
@@ -282,7 +283,7 @@ impl SentinelWatch {
         matches!(self.phase, Phase::Unconfirmed(_))
     }
 
-    /// Returns whether this server is watched, but too few Sentinels for an election are in touch with it.
+    /// Returns whether this server is monitored, but has recently heard from fewer Sentinels than an election needs.
     pub fn has_lost_sentinels(&self, now_ms: i64) -> bool {
         let recent = self.notices.values().filter(|heard| now_ms - heard.at_ms <= 2 * NOTICE_PERIOD_MS);
         let needed = self.notices().map(|notice| notice.votes_needed).max().unwrap_or(1);
@@ -369,7 +370,8 @@ impl SentinelWatch {
             .insert(notice.sentinel.clone(), ReceivedNotice { notice, at_ms: now_ms, has_evidence: false });
         self.derive_rules(now_ms);
         self.lost_data_since_ms.take_if(|_| awaits_loading);
-        // A Sentinel that has lost its sentinel.conf does not know of the others yet.
+        // Require at least as many confirmations as before the restart, because a Sentinel that has lost its
+        // sentinel.conf does not know of the others yet.
         let is_confirmed = self.supporters(now_ms) >= self.confirmations().max(self.inherited_confirmations);
         if is_confirmed {
             self.phase = Phase::Settled;

@@ -52,7 +52,7 @@ pub struct Conn {
     peer: Peer,
     /// The time when the output buffer exceeded its soft limit.
     soft_limit_since_ms: Option<i64>,
-    /// The memory of this connection that [`ClientMemory`](crate::memory::ClientMemory) has counted.
+    /// The bytes currently charged to this connection in [`ClientMemory`](crate::memory::ClientMemory).
     pub(crate) counted_bytes: u64,
     /// Counts this connection against its address. `None` for Unix sockets and outgoing connections.
     _address_count: Option<AddressPermit>,
@@ -126,7 +126,7 @@ impl Conn {
         self.peer = Peer::Replica(feed);
     }
 
-    /// Returns the stream of a replica.
+    /// Returns the outgoing replication stream, if the peer is a replica.
     #[inline]
     pub fn feed(&self) -> Option<&Feed> {
         if let Peer::Replica(feed) = &self.peer { Some(feed) } else { None }
@@ -176,7 +176,8 @@ impl Conn {
 
     /// Discards the output after a failed write. The commands that were read can still run.
     pub fn abandon_output(&mut self) {
-        // If the error was temporary, later replies would take the place of the discarded ones.
+        // Shut down the socket. If a later write succeeded, the client would mistake those replies for the discarded
+        // ones.
         self.socket.shutdown();
         (self.peer_closed, self.output) = (true, Output::default());
     }

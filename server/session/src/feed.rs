@@ -104,7 +104,7 @@ impl Feed {
         stream.begin_if_loaded();
     }
 
-    /// Closes the stream. After this call, the replica receives nothing more of the current history.
+    /// Closes the stream and shuts down the socket. No further writes reach the replica on this connection.
     pub fn close(&self) {
         self.stream.lock().close();
     }
@@ -136,7 +136,7 @@ impl Feed {
     pub fn keep_alive(&self) {
         let mut stream = self.stream.lock();
         if matches!(stream.state, FeedState::Waits | FeedState::WaitsForFile) {
-            // If the socket does not accept it, the replica has not read for a long time.
+            // Ignore errors. If the socket is full, the replica is not reading, so a keepalive would not help.
             let _ = stream.socket.write(b"\n");
         }
     }
@@ -177,7 +177,7 @@ impl Stream {
     fn is_too_far_behind(&mut self, write_log: &WriteLog, settings: &Settings, now_ms: i64) -> bool {
         let Some(cursor) = &self.cursor else { return false };
         let behind_bytes = write_log.end().saturating_sub(cursor.get());
-        // The backlog is kept anyway, so it does not count.
+        // Raise the limit to at least the backlog size: that much log is kept anyway, so such a lag costs no memory.
         let limit = settings.buffer_limits.replica.at_least(settings.repl_backlog_bytes);
         let is_over = limit.is_exceeded(behind_bytes, now_ms, &mut self.soft_limit_since_ms);
         if is_over {

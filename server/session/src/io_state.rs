@@ -5,7 +5,7 @@ use foldhash::HashMap;
 use os::Shrink;
 use threads::ProvesExclusive;
 
-/// The connections of one IO thread, protected by that thread's gate lock.
+/// The connections of one IO thread, protected by that thread's lock in the exclusive-access [`Gate`](crate::Gate).
 #[derive(Default)]
 pub struct IoState {
     /// The connections by token. A connection is removed while it is being served.

@@ -2,9 +2,9 @@
 //! the write log, so a large value is never copied.
 //!
 //! ```text
-//!  socket ──▶ Arriving ──▶ LargeArgument ──┬──▶ Argv, for the command's handler
-//!                                          ├──▶ keyspace, if the handler stores it as a string
-//!                                          └──▶ write log ──▶ AOF, replicas
+//!  socket ──▶ PartialArgument ──▶ LargeArgument ──┬──▶ Argv, for the command's handler
+//!                                                 ├──▶ keyspace, if the handler stores it as a string
+//!                                                 └──▶ write log ──▶ AOF, replicas
 //! ```
 //!
 //! The rest of the request stays in the connection's query buffer, with the large arguments' contents left out.
@@ -24,8 +24,8 @@ pub(crate) const LARGE_ARGUMENT_BYTES: usize = 32 * 1024;
 /// The maximum allocation based on the announced length alone. Once it fills up, the buffer grows directly to the full
 /// length, because incremental growth can use twice the memory.
 const AHEAD_BYTES: usize = 1 << 20;
-/// The full length is also allocated once `1 / SERIOUS_FRACTION` of it has arrived, while there is still little to
-/// copy.
+/// The full length is also allocated once `1 / FULL_ALLOCATION_DIVISOR` of it has arrived, while there is still little
+/// to copy.
 const FULL_ALLOCATION_DIVISOR: usize = 256;
 
 /// An argument that has arrived completely.

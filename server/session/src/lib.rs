@@ -78,7 +78,7 @@ pub struct Shared {
 /// The mailbox of an IO thread.
 pub type Mailbox = threads::Mailbox<Mail>;
 
-/// The gate that contains the connections of the IO threads.
+/// One lock per IO thread, each protecting that thread's connections. Holding all of them gives exclusive access.
 pub type Gate = threads::Gate<IoState>;
 
 /// Exclusive access to the connections of all IO threads.

@@ -22,7 +22,8 @@ pub enum Mail {
     Arrived { client: u64 },
     /// The reply for a blocked client, which ends the wait, and the offset of its write in the log.
     Unblock { client: u64, reply: Vec<u8>, write_offset: Option<u64>, ticket: Ticket },
-    /// A key that clients are blocked on was removed. The thread must unblock those that get an error in this case.
+    /// A key that clients are blocked on was removed. The thread must unblock the clients whose command fails without
+    /// the key, such as XREADGROUP.
     KeyReady { db: usize, key: Box<[u8]> },
     /// A Pub/Sub message. The clients in `served` have received it already.
     Deliver { delivery: Box<Delivery>, served: Vec<u64> },
@@ -37,7 +38,8 @@ pub enum Mail {
     Redirected { client: u64, origin: (u64, usize), keys: Arc<[u8]>, receipts: Receipts },
     /// The thread must send the changed keys that it has collected to the clients with BCAST.
     Broadcast,
-    /// The reply for a blocked client follows, and must wait for this receipt.
+    /// Sent before a blocked client's reply, which must wait until this [`Receipt`] confirms that the command's
+    /// invalidation messages were sent.
     AwaitReceipt { client: u64, receipt: Weak<Receipt> },
     /// The invalidation messages for the client's writes have been sent, so its replies can follow.
     Confirmed { client: u64 },
@@ -55,8 +57,8 @@ pub enum Mail {
     Sweep,
     /// The thread drops this sender, which shows that it has read all earlier mail.
     Barrier(std::sync::mpsc::Sender<()>),
-    /// The thread must give its free memory back to the allocator. The purge starts when all threads have dropped
-    /// this value.
+    /// Asks the thread to release its free pages to the allocator. Once every thread has dropped this value, the pages
+    /// are returned to the operating system.
     ReleaseMemory(Arc<dyn Send + Sync>),
 }
 
@@ -107,12 +109,12 @@ pub struct Delivery {
     /// Excludes a queued server-generated event from `maxmemory`, because evicting keys for it would cause more events.
     /// Zero for other messages.
     pub charge: MemoryCharge,
-    /// The writes that must be committed before the message is sent.
+    /// With synchronous replication, the writes that replicas must acknowledge before the message is sent.
     pub ticket: Ticket,
 }
 
 impl Delivery {
-    /// Counts the message and its mailbox entry as work-in-progress memory.
+    /// Excludes the memory of the message and its mailbox entry from `maxmemory`.
     pub fn charge(&mut self) {
         let message_bytes = self.message.unshared_bytes() + size_of::<keyspace::Object>();
         self.charge.set(message_bytes + size_of::<Delivery>() + 3 * size_of::<Mail>());

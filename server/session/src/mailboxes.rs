@@ -17,7 +17,7 @@ use threads::{ExclusiveProof, MAX_IO_THREADS};
 pub struct Mailboxes {
     /// Set for the threads that were started.
     by_thread: [OnceLock<Arc<Mailbox>>; MAX_IO_THREADS],
-    /// The number of threads that are not parked.
+    /// The number of active IO threads. The others are *parked*: asleep and without connections.
     in_use: AtomicUsize,
     /// Maps each moved client to its current thread. Write-locked during a move.
     moved: RwLock<HashMap<u64, usize>>,
@@ -106,7 +106,8 @@ impl Mailboxes {
 
     /// Posts published messages to the threads of their subscribers.
     ///
-    /// Requires: no connection has moved since the messages were addressed. A lock of the gate ensures this.
+    /// Requires: no connection has changed threads since the messages were addressed. Moves need exclusive access, so
+    /// holding any lock of the [`Gate`](crate::Gate) ensures this.
     pub fn deliver(&self, deliveries: Vec<Delivery>) {
         for delivery in deliveries {
             self.post_to(delivery.thread, Mail::Deliver { delivery: Box::new(delivery), served: Vec::new() });
@@ -154,7 +155,7 @@ impl Mailboxes {
         let source = self.by_thread[from].get().expect("the thread was started");
         let mut staying = HashSet::default();
         source.inspect(|mail| match mail {
-            // `Kill` and `Unblock` may have been sent to all threads.
+            // `Kill` and `Unblock` may have been sent to all threads, so forwarding them could deliver them twice.
             Mail::Kill { client } | Mail::Unblock { client, .. } | Mail::Arrived { client } => {
                 staying.insert(*client);
             }

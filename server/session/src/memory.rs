@@ -123,8 +123,8 @@ impl ClientMemory {
         self.threads[..self.started.load(Relaxed)].iter()
     }
 
-    /// Remeasures a connection of `thread`. Requires: the caller holds that thread's gate lock, so each account has a
-    /// single writer.
+    /// Remeasures a connection of `thread`. Requires: the caller holds that thread's lock in the [`Gate`](crate::Gate),
+    /// so each account has a single writer.
     pub fn count(&self, thread: usize, conn: &mut Conn) {
         let counts = matches!(ClientType::of(&conn.session), ClientType::Normal | ClientType::Pubsub);
         let bytes = if counts && !conn.is_closing() { Footprint::of(conn).total as u64 } else { 0 };
@@ -172,7 +172,7 @@ impl ClientMemory {
         account.output_max[second].set(output_max as u64);
     }
 
-    /// Returns the memory of all clients.
+    /// Returns the total memory usage of all clients in bytes.
     pub fn total(&self) -> u64 {
         self.accounts().map(|account| account.bytes.get()).sum()
     }

@@ -12,7 +12,7 @@ use std::ops::Range;
 const MAX_PARTS: usize = 65;
 /// The size of the blocks of a large buffer.
 const BLOCK_BYTES: usize = 32 * 1024;
-/// The number of bytes after which no further compressed string is decoded for one write.
+/// Decompression for one socket write stops once this many bytes are buffered.
 const DECODED_BYTES: usize = 64 * 1024;
 /// The largest reply buffer that is reused. An [`Output`] takes ownership of larger ones instead of copying them.
 pub(crate) const REUSED_BYTES_MAX: usize = 1 << 20;
@@ -154,7 +154,7 @@ impl Output {
         if string.object.as_contiguous().is_none() {
             self.has_compressed = true;
         } else if string.range.len() <= string.object.len() - string.object.len().div_ceil(8) {
-            // A part would keep the whole string in memory, which nobody else may need any more.
+            // Copy a partial slice. Sharing it would keep the whole string in memory, even after its key is deleted.
             return self.extend_from_slice(string.bytes());
         }
         self.close_tail();

@@ -209,7 +209,7 @@ impl Multi {
         SPARE.set(Some(self));
     }
 
-    /// Returns the memory in use.
+    /// Returns the transaction's memory usage in bytes.
     pub fn memory_bytes(&self) -> usize {
         self.queue.memory_bytes() + self.places.capacity() * size_of::<DbSlot>()
     }

@@ -10,7 +10,7 @@ pub enum ConnRequest {
     /// Makes the client a replica that needs a full sync. `needs_length`: the length of the snapshot must be sent
     /// before it. `expects_fullresync`: the replica has sent PSYNC, so it expects `+FULLRESYNC`.
     FullSync { needs_length: bool, expects_fullresync: bool },
-    /// Handles REPLCONF ACK of a replica. Only `safe` counts for synchronous replication.
+    /// Handles a replica's REPLCONF ACK. Synchronous replication uses the `safe` offset and ignores the other two.
     Ack { offset: u64, on_disk: Option<u64>, safe: u64 },
     /// Handles SCRIPT DEBUG YES and SYNC.
     Debug,

@@ -41,7 +41,8 @@ bitflags::bitflags! {
         const MONITOR = 1 << 11;
         /// The commands come from the AOF, not from a client.
         const AOF_REPLAY = 1 << 12;
-        /// With `AOF_REPLAY`: they come from the source of a slot migration, so they are logged.
+        /// Set together with `AOF_REPLAY` if the commands come from a slot migration's source node. Unlike commands
+        /// from the AOF, they are added to the write log.
         const IMPORT = 1 << 30;
         const UNIX_SOCKET = 1 << 13;
         /// The client is subscribed to a channel or pattern.
@@ -135,7 +136,8 @@ pub struct Session {
     /// The kind of server that logged the JSON writes that this session replays.
     json_writer: JsonWriteOrigin,
     pub json_evidence: JsonEvidence,
-    /// The case marks to apply to the master's JSON writes when they are logged, one per pending write.
+    /// For each pending JSON write from the master, the mark to apply when logging it. A mark encodes Redis or Valkey
+    /// semantics in the letter case of the command name.
     json_marks: Vec<Option<SemanticsMark>>,
     pub(crate) multi: Option<Box<Multi>>,
     /// Watched keys, with their databases.
@@ -146,7 +148,8 @@ pub struct Session {
     pub(crate) subscriptions: Option<Box<Subscriptions>>,
     /// `None` without CLIENT TRACKING.
     pub(crate) tracking: Option<Box<TrackingOptions>>,
-    /// The client's output waits while this exists.
+    /// While this receipt is alive, invalidation messages for the client's writes are still unsent, and its output
+    /// waits.
     receipt: Option<Weak<Receipt>>,
     /// Set while the client is blocked on keys.
     pub(crate) blocked: Option<Arc<Waiter>>,
@@ -170,7 +173,8 @@ pub struct Session {
     /// Errors from the last command and its nested calls, for sessions whose replies are discarded. The caller must
     /// take them.
     failures: Vec<CommandFailure>,
-    /// CLIENT CAPA balas-internal-addresses: redirects and CLUSTER replies ignore what nodes announce only for clients.
+    /// CLIENT CAPA balas-internal-addresses: redirects and CLUSTER replies use the nodes' internal addresses instead of
+    /// those announced for clients.
     wants_internal_addresses: bool,
 }
 
@@ -199,12 +203,13 @@ pub(crate) struct Totals {
     pub slow_micros: u64,
 }
 
-/// What the JSON writes that were just replayed from an AOF show about their assumed writer.
+/// Evidence from replaying an AOF's JSON writes, used to check the guess of which server (Redis, Valkey or Balas)
+/// logged them.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct JsonEvidence {
-    /// Another server may have produced a different document.
+    /// Whether another server's semantics might have produced a different document.
     pub is_ambiguous: bool,
-    /// The assumed writer would not have logged one of them.
+    /// Whether the assumed server could not have logged one of the writes.
     pub contradicts_writer: bool,
 }
 
@@ -421,7 +426,7 @@ impl Session {
         self.last_write_offset = end.unwrap_or(self.last_write_offset);
     }
 
-    /// Makes the new replies also wait until `ticket` is committed.
+    /// Makes the new replies also wait until the in-sync replicas have acknowledged the writes up to `ticket`.
     #[inline]
     pub fn await_commit(&mut self, ticket: Ticket) {
         self.ticket.add(ticket);

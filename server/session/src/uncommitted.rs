@@ -12,7 +12,8 @@ use std::collections::VecDeque;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Ticket {
     pub offset: u64,
-    /// The `store::Commits` term that the offset belongs to.
+    /// The value of the `store::Commits` term counter when the ticket was issued. Offsets are comparable only within
+    /// one term.
     pub term: u32,
     /// The reply confirms a write, so `min-sync-replicas` applies.
     pub confirms_write: bool,

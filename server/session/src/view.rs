@@ -141,7 +141,7 @@ impl<'a> ClientView<'a> {
     }
 }
 
-/// Appends fields to a line. This is faster than `format!`, and all clients wait during CLIENT LIST.
+/// Appends fields to a CLIENT LIST line. It avoids `format!` for speed, because CLIENT LIST blocks all other clients.
 struct Line<'a>(&'a mut String);
 
 impl Line<'_> {

@@ -5,8 +5,8 @@ use keyspace::Type;
 /// The event that a suspended client is waiting for. This type is `Copy` because it is part of every command's result.
 #[derive(Clone, Copy)]
 pub enum Wait {
-    /// `replicas` replicas must acknowledge the write log up to `offset` (WAIT, WAITAOF). If this `is_required`, the reply
-    /// is OK or an error (CLUSTER SETSLOT).
+    /// Waits until `replicas` replicas have acknowledged the write log up to `offset` (WAIT, WAITAOF). If `is_required`
+    /// is set, as for CLUSTER SETSLOT, the reply is OK or an error instead of a count.
     Replicas {
         replicas: usize,
         offset: u64,
@@ -14,10 +14,11 @@ pub enum Wait {
         disks: Option<AofRequirement>,
         is_required: bool,
     },
-    /// BGSAVE waits until more than `taken` snapshots have begun. It replies only then, so that the file contains nothing
-    /// that was written after it.
+    /// BGSAVE waits until its snapshot has begun, that is, until the snapshot count exceeds `taken`. The file therefore
+    /// contains no write made after the reply.
     Snapshot { taken: u64 },
-    /// There is a [hold](super::holds) for the command. Afterwards, the command runs as if it had just arrived.
+    /// The command is [paused](super::holds), for example by CLIENT PAUSE. Afterwards, it runs as if it had just
+    /// arrived.
     Unpaused,
     /// The node cannot serve, lacks the lease of its in-sync replicas, or waits for a load balancer to notice a failover.
     /// Afterwards, the command runs as if it had just arrived.

@@ -3,7 +3,7 @@
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 
-/// The time between two readings.
+/// The time between two samples.
 pub const HISTORY_PERIOD_MS: u64 = 5000;
 pub const READINGS_MAX: usize = (3_600_000 / HISTORY_PERIOD_MS) as usize;
 
@@ -64,7 +64,7 @@ impl History {
         *self.0.lock() = VecDeque::new();
     }
 
-    /// Returns the readings, oldest first.
+    /// Returns the samples, oldest first.
     pub fn readings(&self) -> Vec<LoadSample> {
         self.0.lock().iter().copied().collect()
     }

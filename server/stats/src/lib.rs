@@ -181,7 +181,8 @@ pub struct Stats {
     threads: Mutex<Vec<Arc<ThreadStats>>>,
     tracks_times: AtomicBool,
     pub connected: AtomicI64,
-    /// Each connection of `balas top`, a dashboard or a Sentinel holds a clone.
+    /// Counts monitoring connections through its reference count: each connection from `balas top`, a dashboard or a
+    /// Sentinel holds a clone.
     pub monitoring_clients: Arc<()>,
     pub rejected_connections: AtomicU64,
     pub blocked: AtomicI64,

@@ -1,4 +1,4 @@
-//! Finds the keys with the greatest sums in a stream, in limited memory.
+//! Finds the keys with the largest totals in a sequence of (key, amount) pairs, using bounded memory.
 //!
 //! This is the algorithm of Misra and Gries, with weights. When the table is full, the median weight is subtracted from
 //! all keys, and those without weight are removed. A key with more than a thousandth of the total is never lost.

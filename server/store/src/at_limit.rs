@@ -38,7 +38,8 @@ impl MemoryLimitAction {
 }
 
 impl Dataset {
-    /// Returns the memory at which [`MemoryLimitAction`] applies, or 0. It is above `maxmemory` while a restore is running.
+    /// Returns the memory usage at which [`MemoryLimitAction`] applies, or 0 if there is no limit. The result exceeds
+    /// `maxmemory` while a backup is being restored.
     pub(crate) fn limit_bytes(&self, settings: &Settings) -> u64 {
         match settings.maxmemory_bytes {
             0 => 0,
@@ -54,8 +55,8 @@ impl Dataset {
     }
 }
 
-/// Returns how far a slot import may exceed `maxmemory` when only the imported keys remain. They are hidden, so they
-/// cannot be evicted.
+/// Returns how far a slot import may exceed `maxmemory` once all other keys are evicted. Imported keys cannot be
+/// evicted until this node owns their slots.
 pub fn import_overshoot_bytes(settings: &Settings) -> u64 {
     settings.maxmemory_bytes / 16
 }

@@ -80,8 +80,8 @@ impl Dataset {
         }
     }
 
-    /// Records that a slot has left this replica's shard. The master's deletions are not enough, because they cover
-    /// only existing keys.
+    /// Notifies observers that a slot has left this replica's shard. The deletions that the master replicates are not
+    /// enough, because clients can also watch, cache or wait for keys that do not exist.
     pub fn record_leaving(&self, slot: Slot) {
         let mut effects = Effects::default();
         for db in self.keyspace.dbs().iter().filter(|db| db.is_used(slot)) {

@@ -29,7 +29,8 @@ pub enum CommitStatus {
 
 pub struct Commits {
     is_on: AtomicBool,
-    /// Incremented whenever this node stops being a master.
+    /// The number of the current *term*: one uninterrupted period as master. Incremented whenever this node stops being
+    /// a master.
     term: AtomicU32,
     /// The previous term and its final committed offset.
     ended: Mutex<(u32, u64)>,
@@ -171,8 +172,8 @@ impl Commits {
         self.version.fetch_add(1, SeqCst);
     }
 
-    /// Begins a term as master. All existing data starts out uncommitted, because other in-sync members may lack writes
-    /// from this node's files or former master.
+    /// Begins a term as master. All existing data starts out uncommitted, because the replicas may lack writes that
+    /// this node loaded from its files or received from its former master.
     pub fn begin_term(&self, _: ExclusiveProof<'_>, log: &WriteLog) {
         if let Some(offsets) = self.by_slot.get() {
             for offset in offsets.iter() {

@@ -1,8 +1,8 @@
-//! The running defragmentation pass, and its metrics for INFO.
+//! The running defragmentation *pass* (one traversal of all keys), and its metrics for INFO.
 //!
-//! The `memory` thread defragments in the background, but eviction can fragment memory faster. So during an urgent
-//! pass, each evicted key adds to a *debt*: a number of allocations that the pass must visit. Commands help when the
-//! debt grows large.
+//! The `memory` thread defragments in the background, but eviction can fragment memory faster. So while a pass is
+//! *urgent* (running at full speed because memory is short), each evicted key adds to a *debt*: a number of allocations
+//! that the pass must visit. Commands run defragmentation steps themselves when the debt grows large.
 
 use crate::memory_policy::{DefragAssist, DefragPace, URGENT_PERCENT};
 use config::Settings;
@@ -23,7 +23,8 @@ const MAX_STEP_BLOCKS: usize = 32;
 pub struct Defrag {
     /// Locked during a step. A thread holding this lock may block only on `history`.
     pass: Mutex<Option<DefragPass>>,
-    /// 0 while no pass runs. Each command reads it.
+    /// The percentage of a core that the running pass may use, or 0 if there is none. Padded because every command
+    /// reads it.
     cpu_percent: CachePadded<AtomicU32>,
     help: Mutex<DefragAssist>,
     debt: AtomicUsize,
@@ -88,7 +89,7 @@ impl Defrag {
         let mut pass = self.pass.lock();
         let Some(running) = &mut *pass else { return PassStatus::Complete };
         let progress = running.step(keyspace, is_sparse, blocks, &mut tally);
-        // A thread that waits gets the lock before the next step.
+        // Unlock fairly, so that a waiting thread gets the lock before this thread's next step.
         parking_lot::MutexGuard::unlock_fair(pass);
         let visits = (tally.hits + tally.misses) as usize;
         let _ = self.debt.fetch_update(Relaxed, Relaxed, |debt| Some(debt.saturating_sub(visits)));

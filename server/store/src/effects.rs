@@ -14,11 +14,11 @@ const KEPT_BYTES: usize = 64 * 1024;
 /// What has happened to a key.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ChangeKind {
-    /// A command has created, changed or removed it.
+    /// A command has created, changed or removed the key.
     Written,
     /// A command has changed a part of the value that triggers no notifications, such as a consumer group.
     Quiet,
-    /// The server has removed it, or fields of it.
+    /// The server itself has removed the key or some of its fields, for example because they expired.
     Removed,
 }
 
@@ -46,7 +46,7 @@ pub struct Publication {
 pub struct Effects {
     /// The number of changes. Save points count them, and a command without changes is not logged.
     pub(crate) dirty: u64,
-    /// The changes of the running command that have not been recorded yet.
+    /// The running command's changes that have not yet been reported to observers such as WATCH.
     pub(crate) writes: Vec<WriteAccess>,
     pub(crate) hits: u64,
     pub(crate) misses: u64,
@@ -78,7 +78,8 @@ pub struct Effects {
     /// Pub/sub messages and keyspace notifications. They are sent before the slots are unlocked, so
     /// notifications of a key keep their order.
     pub(crate) deliveries: Vec<Delivery>,
-    /// On a synchronous master: messages for the bus, which wait for the writes of the command.
+    /// On a synchronous master: Pub/Sub messages for other cluster nodes. They are sent once the command's writes are
+    /// committed.
     publications: Vec<Publication>,
     /// Invalidation messages for client-side caching. Sent before the slots are unlocked, too.
     pub(crate) tracked: crate::tracking::Invalidations,
@@ -321,7 +322,8 @@ impl Effects {
         self.rewritten = true;
     }
 
-    /// Records write access to a key if its slot is observed. Debug builds record and verify every access.
+    /// Records write access to a key, if anything (such as WATCH or an index) observes its slot. Debug builds record
+    /// and verify every access.
     #[inline]
     pub(crate) fn note_write(&mut self, is_observed: bool, db: usize, key: &[u8]) {
         if is_observed || cfg!(debug_assertions) {
@@ -383,7 +385,7 @@ impl Effects {
         self.commands += 1;
     }
 
-    /// Encodes a command without its large arguments, which the log shares.
+    /// Encodes a command, leaving gaps for its large arguments. The log references those instead of copying them.
     #[cold]
     fn write_large_command<'a>(&mut self, args: impl ExactSizeIterator<Item = &'a [u8]>) {
         let stream = &mut self.stream;

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use threads::OrderedGuard;
 use threads::sync::io_thread_index;
 
-/// The clock for the access bits of keys, according to `maxmemory-policy`.
+/// Computes a key's *access bits*: its LRU timestamp or LFU counter, depending on `maxmemory-policy`.
 #[derive(Clone, Copy, Debug)]
 pub struct AccessClock {
     now_ms: i64,
@@ -257,8 +257,8 @@ fn free(
     data.limits.note_eviction(wanted_bytes);
     let cycle = || evict(data, settings, excess_bytes, now_ms, started, changes);
     let room = timed(data, settings, Event::EvictionCycle, cycle);
-    // Hidden keys will soon be deleted or become evictable. The doubled margin makes an import fail well before client
-    // writes do.
+    // The keys of a slot migration cannot be evicted, but will soon be deleted or become evictable, so tolerate some
+    // excess. Clients get twice the import's margin, so that the import fails well before their writes do.
     let is_tolerated = || excess_bytes() <= 2 * import_overshoot_bytes(settings);
     match room {
         EvictResult::Failed if data.keyspace.has_hidden_keys() && is_tolerated() => EvictResult::InProgress,
@@ -319,7 +319,7 @@ fn evict(
     let mut evict_with = |(evictor, rng, effects): &mut (Evictor, fastrand::Rng, Option<Box<Effects>>)| loop {
         let effects = effects.get_or_insert_default();
         for _ in 0..16 {
-            // The pending invalidations use memory, too. Evicting more keys would only add to them.
+            // Disregard the memory of pending invalidation messages, because evicting more keys would only add to it.
             if excess_bytes() <= changes.memory_bytes() as u64 {
                 return EvictResult::Enough;
             }

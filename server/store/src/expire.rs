@@ -1,8 +1,8 @@
 //! The active expire cycles, which remove expired keys, hash fields and stream idempotency (IDMP) records in the
 //! background.
 //!
-//! A cycle runs short steps for as long as it finds a backlog and its [`TimeBudget`] lasts. If a backlog remains, the
-//! caller runs the cycles again, and writers [help](crate::ExpiryHelper).
+//! A cycle runs short steps for as long as it finds a *backlog* (a high share of expired keys) and its [`TimeBudget`]
+//! lasts. If a backlog remains, the caller runs the cycles again, and writers [help](crate::ExpiryHelper).
 
 use crate::Dataset;
 use crate::budget::TimeBudget;
@@ -23,8 +23,8 @@ const SAMPLE_KEYS: usize = 10 * STEP;
 /// The number of steps at random positions before a cycle judges whether more are useful.
 const SAMPLE_PROBES: usize = 5;
 
-/// If more than this percentage of the checked keys has expired, there is a backlog. Each step of `active-expire-effort`
-/// above 1 makes a cycle tolerate one percent less, but only within its budget.
+/// There is a backlog if more than this percentage of the checked keys have expired. While a cycle has time left, it
+/// lowers this threshold by one point for each level of `active-expire-effort` above 1.
 pub(crate) const BACKLOG_PERCENT: usize = 10;
 
 /// The maximum number of fields that a step removes from one hash. A step also ends once its total reaches this number.
@@ -148,8 +148,8 @@ impl Dataset {
 
     /// Runs the cycles for keys, hash fields and a writable replica's local TTLs, each for up to `length`.
     pub fn expire(&self, cycles: &mut ExpireCycles, length: Duration) -> ExpireResult {
-        // Start the budget after waiting for the gate. Otherwise back-to-back exclusive scripts could consume all of
-        // it.
+        // Start the time budget only after waiting for any exclusive access to end. Otherwise, back-to-back exclusive
+        // scripts could consume all of it.
         let keys = if self.may_expire(&self.gate.enter_background()) {
             self.expire_keys(
                 cycles,
@@ -213,7 +213,8 @@ impl Dataset {
         };
         let effort = self.config.settings().active_expire_effort;
         match continue_round(budget, effort, || step(false)) {
-            // The scan found mostly live keys here, but with hash tags, other slots can be full of expired ones.
+            // The scan found mostly live keys here. Also probe random positions, because with hash tags, other slots
+            // can be full of expired keys.
             CycleStopReason::FewExpired => {
                 run_while_useful(budget, effort, |steps, _| steps >= SAMPLE_PROBES, || step(true))
             }

@@ -1,4 +1,5 @@
-//! Removes everything that has expired, after a test has advanced the clock. The [cycles](crate::expire) only sample.
+//! Removes everything that has expired, after a test has advanced the clock. The [active expire cycles](crate::expire)
+//! are not enough, because they only sample keys.
 
 use crate::Dataset;
 use crate::effects::Effects;
@@ -10,7 +11,8 @@ use protocol::Slot;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Keys in the order of their [`first_deadline_ms`]. A key that is queued too early is queued again.
+/// Keys ordered by their [`first_deadline_ms`]. A key that still has a passed deadline after it is processed is queued
+/// again.
 type Queue = BTreeSet<(i64, DbKey)>;
 
 /// Returns the earliest deadline of a key and its fields, if it has passed.
@@ -26,8 +28,9 @@ impl Dataset {
         self.batch_clocks.set_limit(limit_ms);
     }
 
-    /// Removes all keys and fields that have expired at `now_ms` in deadline order, and then the IDMP records. Works in short
-    /// steps, so that the node stays responsive. The turn is behind if some remain because writes are paused.
+    /// Removes all keys and fields that have expired at `now_ms` in deadline order, and then the expired stream
+    /// idempotency (IDMP) records. Works in short steps, so that the node stays responsive. Sets `is_behind` in the
+    /// result if some remain, for example because writes are paused.
     ///
     /// Requires: no running command has a time before `now_ms`.
     pub fn expire_all(&self, now_ms: i64) -> ExpireResult {
@@ -74,7 +77,8 @@ impl Dataset {
         }
     }
 
-    /// Returns false if `may_expire` has interrupted the removal.
+    /// Removes the expired keys and fields in `queue`, earliest first. Returns false if it stopped early because
+    /// `may_expire` returned false.
     fn expire_in_order(
         &self,
         mut queue: Queue,
@@ -91,7 +95,7 @@ impl Dataset {
             let Some(db) = self.keyspace.db(db_index).filter(|db| !db.is_hidden(slot)) else { continue };
             let mut guard = db.lock(slot);
             let Some(entry) = guard.get(&key) else { continue };
-            // Remove only what a real wait would have removed right after this deadline.
+            // Remove only what would have expired by just after this deadline if time had passed normally.
             let step_ms = queued_ms + 1;
             if entry.is_expired(step_ms) {
                 self.remove_expired_key(&mut guard, &key, effects);

@@ -111,7 +111,8 @@ impl ExpiryHelper {
     }
 }
 
-/// Returns the number of removals for the changes of a batch. Up to [`CHANGES_MIN`] of them can be from earlier batches.
+/// Returns the number of removals that a batch owes for `changes`. Up to [`CHANGES_MIN`] of those changes can be
+/// carried over from earlier batches.
 #[inline]
 fn owed_for(changes: u64, took: Duration) -> usize {
     let possible = CHANGES_MIN as u64 + took.as_nanos() as u64 / CHANGE_MIN_NANOS;

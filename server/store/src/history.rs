@@ -1,4 +1,8 @@
-//! The replication IDs and the [lineage](protocol::lineage) of the dataset, and the role of this node.
+//! The dataset's replication IDs and [lineage](protocol::lineage), and this node's role.
+//!
+//! The *lineage* is the sequence of *terms* that the dataset has gone through. Each term has a replication ID and an
+//! end offset. A term that began with a restart is *provisional*, because a replica may have newer data, until it is
+//! *settled*.
 
 use crate::Dataset;
 use os::{log, random};
@@ -86,7 +90,8 @@ impl History {
     }
 
     fn is_unused(&self, ids: &ReplicationIds, log: &WriteLog) -> bool {
-        // An inactive log does not count writes.
+        // An unchanged offset proves that nothing was written only if the log is active, because an inactive log does
+        // not count writes.
         !self.is_shared.load(Relaxed) && log.is_active() && ids.second_offset == log.end() as i64 + 1
     }
 
@@ -121,14 +126,15 @@ impl History {
         self.is_provisional.store(false, Relaxed);
     }
 
-    /// Makes all terms count, and marks the dataset as an operator's choice until it [settles](History::settle).
+    /// Settles all provisional terms, and marks the dataset as declared authoritative by an operator. The mark lasts
+    /// until the next [`History::settle`].
     pub fn mark_restored(&self) {
         self.settle();
         self.past.lock().start = FileOrigin::Restored;
     }
 
-    /// Turns a restored dataset into one that outranks no other, but whose files are still preserved. Returns whether it was
-    /// restored.
+    /// Removes the mark set by [`History::mark_restored`], so that this dataset no longer overrides other nodes' data.
+    /// Its files are still preserved before a sync replaces them. Returns whether the mark was set.
     pub fn unmark_restored(&self) -> bool {
         let mut past = self.past.lock();
         let was_restored = past.start == FileOrigin::Restored;
@@ -192,7 +198,8 @@ impl Dataset {
         lineage
     }
 
-    /// Sets the lineage of the files that were loaded. `is_provisional` is for a term that begins with this process.
+    /// Sets the lineage from the loaded files. `is_provisional` applies to the new term that this process begins, if
+    /// any.
     pub fn begin_lineage(&self, _: ExclusiveProof<'_>, mut lineage: Lineage, is_provisional: bool) {
         let is_continued = lineage.terms.pop_if(|term| term.replid == self.history.ids().replid).is_some();
         if !self.log.is_active() && !self.is_replica() {
@@ -338,7 +345,7 @@ pub enum StartupFiles {
     Dump {
         point: Option<Term>,
     },
-    /// If the AOF ends exactly at the point, `quiet` is the part of the stream after its last write.
+    /// If the AOF ends exactly at `point`, `quiet` is the range of offsets after its last write command.
     Aof {
         point: Option<Term>,
         quiet: Option<Range<u64>>,

@@ -35,7 +35,8 @@ const LAG_MIN_BYTES: u64 = 4 << 20;
 /// How a thread that reads keys for an index excludes concurrent flushes and loads.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum IndexAccess {
-    /// The thread holds no lock, and takes the gate's background lock for each step.
+    /// The thread holds no lock between steps. During each step, it prevents other threads from getting exclusive
+    /// access.
     Background,
     /// The thread runs a command with exclusive access, and has unlocked its slots.
     Exclusive,
@@ -59,7 +60,7 @@ pub enum RequiredFields {
     Old,
 }
 
-/// Calls `read` with the value of an entry, if it has not expired, and has the type of the index.
+/// Calls `read` with an entry's value, if the entry has not expired and has the key type that the index covers.
 pub fn with_source<R>(
     definition: &Definition,
     entry: &Entry,
@@ -94,7 +95,7 @@ impl Dataset {
     ///
     /// Requires: no other thread runs a write or begins a snapshot.
     pub fn merge_indexes(&self, catalog: Catalog) -> Catalog {
-        // The keys that a load adds are not recorded as changes.
+        // Keys added by loading are not reported as changes, so an index created during a load always needs a scan.
         let is_loading = self.loading.is_alone();
         let has_keys = !self.keyspace.dbs()[0].is_empty();
         self.indexes.merge(catalog.clone(), |definition, earlier| {
@@ -113,7 +114,7 @@ impl Dataset {
             && self.indexes.set.load().iter().any(|index| !index.is_new && index.scan.lock().is_some())
     }
 
-    /// Whether a new index must stop reading the existing keys, because no key may be evicted for it.
+    /// Whether a new index must pause its scan of existing keys, because memory is full and eviction is not allowed.
     pub fn lacks_memory_for(&self, index: &LiveIndex) -> bool {
         index.is_new && index.scan.lock().is_some() && evict::is_full(self, &self.settings())
     }
@@ -127,7 +128,7 @@ impl Dataset {
         kind: ChangeKind,
         effects: &mut Effects,
     ) {
-        // A scan follows each load.
+        // Ignore changes during a load, because all keys are scanned afterward.
         if self.loading.is_alone() {
             return;
         }
@@ -356,8 +357,8 @@ impl Dataset {
             || index.queue.lock().first_stale(0, mark, &|_| true).is_some()
     }
 
-    /// Brings an index up to date, except for stale keys in hidden slots. Returns the index's change count at that
-    /// point, or `None` if `is_late` reports a timeout.
+    /// Brings an index up to date, except for stale keys in slots that a migration hides from clients. Returns the
+    /// index's change count at that point, or `None` if `is_late` reports a timeout.
     pub fn catch_up(
         &self,
         index: &LiveIndex,

@@ -1,8 +1,8 @@
 //! Key access for commands: slot locking, lookups and updates.
 //!
-//! The dispatcher locks the slots of all keys that a command names, in order, before the handler runs. With
-//! exclusive access, a slot is locked when it is first used: no other thread holds more than one slot then,
-//! so a deadlock is not possible.
+//! The dispatcher locks the slots of all keys that a command names, in order, before the handler runs. With *exclusive
+//! access*, during which no other command runs, a slot is instead locked when it is first used. No other thread holds
+//! more than one slot then, so a deadlock is not possible.
 
 mod commits;
 mod context;
@@ -34,11 +34,12 @@ use session::reader;
 #[derive(Clone, Copy)]
 pub struct LookupRules {
     pub now_ms: i64,
-    /// The clock for access bits.
+    /// Computes the keys' *access bits*: their LRU timestamps or LFU counters.
     pub access: crate::evict::AccessClock,
     /// False on a replica: it hides expired keys, and its master removes them.
     pub removes_expired: bool,
-    /// Expired keys are visible. The stream of the master must be applied unchanged.
+    /// Expired keys are treated as live. Set for commands from the master, which must have the same effect as they had
+    /// there.
     pub ignores_expiry: bool,
     /// Lookups update the access time or frequency of keys.
     pub touches: bool,

@@ -32,7 +32,8 @@ struct Backlog {
 }
 
 impl Backlog {
-    /// Returns false if the caller must free its garbage. Garbage that is larger than the whole backlog is always admitted.
+    /// Adds `effort` to the backlog, or returns false if the caller must free the value itself. A value whose effort
+    /// exceeds the whole backlog's is always accepted.
     fn admit(&mut self, effort: usize, used_bytes: u64) -> bool {
         if self.effort == 0 {
             self.first_used_bytes = used_bytes;
@@ -64,7 +65,7 @@ static FREED: AtomicU64 = AtomicU64::new(0);
 /// Databases sent to the thread and not freed yet.
 static DATABASES: AtomicUsize = AtomicUsize::new(0);
 
-/// Free memory is being returned, or will be soon.
+/// A *purge*, which returns free memory to the operating system, is running or scheduled.
 static IS_PURGING: AtomicBool = AtomicBool::new(false);
 
 /// Whether a flushed database is still being freed.
@@ -171,12 +172,12 @@ pub fn purge(mailboxes: &Mailboxes) {
     }
 }
 
-/// Waits until all garbage so far was freed, and returns its memory to the operating system. Until then, the pages belong to
-/// the IO threads, so the calling thread cannot reuse them.
+/// Waits until everything queued so far has been freed, and returns that memory to the operating system. Until then,
+/// the pages belong to the IO threads' heaps, so the calling thread cannot reuse them.
 ///
-/// Requires: the caller has no exclusive access, which would prevent the IO threads from reading their mail.
+/// Requires: the caller does not have exclusive access, which would keep the IO threads from handling the request.
 pub fn finish_and_purge(mailboxes: &Mailboxes) {
-    /// An IO thread may be in DEBUG SLEEP, or be stopped for the shutdown.
+    /// How long to wait for the IO threads, one of which may be in DEBUG SLEEP or stopped for a shutdown.
     const MAIL_TIMEOUT: Duration = Duration::from_secs(1);
     // Both waits end when the sender is dropped.
     let (sender, freed) = channel::<()>();

@@ -1,4 +1,7 @@
 //! The limits that the [memory policy](crate::memory_policy) sets for commands, and the memory that counts toward them.
+//!
+//! *Work in progress* is temporary memory that does not count toward these limits, such as data retained for a
+//! snapshot. The *ceiling* is the usage above which keys are evicted to stay within the container's limit.
 
 use crate::Dataset;
 use crate::memory_policy::Plan;
@@ -116,7 +119,7 @@ impl MemoryLimits {
         self.is_outgrown.load(Relaxed)
     }
 
-    /// Whether writes are paused until wasted memory is released or the snapshot drains its queue.
+    /// Whether writes are paused until resident memory shrinks or the snapshot drains its queue.
     #[inline]
     pub fn holds_writes(&self) -> bool {
         self.is_outgrown() || self.snapshot_bytes().is_some_and(|limit_bytes| SNAPSHOT.bytes() > limit_bytes)
@@ -124,7 +127,7 @@ impl MemoryLimits {
 }
 
 impl Dataset {
-    /// Returns the memory of work in progress: `mem_not_counted_for_evict` of INFO.
+    /// Returns the size of the work in progress, which INFO reports as `mem_not_counted_for_evict`.
     pub fn work_bytes(&self) -> u64 {
         let log_bytes =
             if self.log.is_active() { self.log.excess_bytes() + self.log.offered_bytes() } else { 0 };

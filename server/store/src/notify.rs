@@ -67,7 +67,7 @@ impl Dataset {
         if wanted.contains(EventClasses::SUBKEYEVENT) {
             send("subkeyevent", &[event], &[&with_len(key), b"|", &list]);
         }
-        // A line feed separates the key from the field.
+        // Skip keys that contain a line feed, because the channel name uses one to separate the key from the field.
         if wanted.contains(EventClasses::SUBKEYSPACE_ITEM) && !key.contains(&b'\n') {
             for field in fields {
                 send("subkeyspaceitem", &[key, b"\n", field], &[event]);

@@ -52,8 +52,8 @@ impl LocalExpiries {
 }
 
 impl Dataset {
-    /// Checks the keys after `last`, advancing it for as long as many of them have expired. Like all local writes on a
-    /// replica, the deletions are not logged.
+    /// Checks the tracked keys after the cursor `last`, and continues for as long as many of them have expired. Like
+    /// all local writes on a replica, the deletions are not logged.
     pub(crate) fn expire_own(
         &self,
         last: &mut Option<DbKey>,

@@ -35,13 +35,13 @@ impl Dataset {
         self.mailboxes.deliver(std::mem::take(&mut effects.deliveries));
         self.send_invalidations(&mut effects.tracked);
         for (db, key) in effects.ready.drain(..) {
-            // This thread cannot run the commands of blocked clients.
+            // Only notify the blocked clients, because this thread cannot run their commands.
             slot.side().inspect(|side| self.notify_waiters(side, db, &key));
         }
         result
     }
 
-    /// Logs (database, command) pairs that reproduce changes the caller has made with sole access.
+    /// Logs (database, command) pairs that reproduce changes that the caller has made while no command could run.
     pub fn log_own<'a>(
         &self,
         _: &SoleAccess<'_>,

@@ -75,7 +75,7 @@ fn remove_fields<'a, T: ExpiringFields>(
 }
 
 impl Dataset {
-    /// Removes a key of database 0. Requires: exclusive access.
+    /// Removes an indexed key from database 0, logs the deletion and notifies observers. Requires: exclusive access.
     pub fn remove_document(&self, key: &[u8], why: RemovalReason) {
         let slot = &mut self.keyspace.dbs()[0].lock(Slot::of(key));
         self.write_slot(slot, &mut Effects::default(), |slot, effects| {

@@ -1,7 +1,8 @@
 //! Tracks a `balas restore` into this dataset.
 //!
-//! The *note* marks a restore as unfinished. It is part of the dataset, so it is saved and replicated. The *claim* is
-//! held by the connections of one `balas restore` run, and allows memory to exceed `maxmemory`.
+//! The *note* is metadata that marks a restore as unfinished. It is part of the dataset, so it is saved and replicated.
+//! The *claim* reserves this node for the connections of one `balas restore` run, and allows memory usage to exceed
+//! `maxmemory`.
 //!
 //! **Invariant:** a restore never causes other clients' commands to be rejected or paused. Without a claim, the normal
 //! limits apply.

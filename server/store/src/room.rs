@@ -1,4 +1,5 @@
-//! Makes room before a command: evicts for `maxmemory` and for the container's limit, and helps an urgent defragmentation.
+//! Frees memory before a command runs. Evicts keys for `maxmemory` and for the *ceiling* (the usage limit derived from
+//! the container's), and takes over some defragmentation work when that is urgent.
 
 use crate::memory_policy::URGENT_PERCENT;
 use crate::tracking::Invalidations;

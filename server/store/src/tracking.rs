@@ -74,7 +74,7 @@ impl Invalidations {
         self.flushed = true;
     }
 
-    /// Returns the memory in use.
+    /// Returns the number of bytes that the pending invalidations use.
     pub fn memory_bytes(&self) -> usize {
         self.key_bytes + size_of_val(&*self.invalidated) + size_of_val(&*self.all)
     }
@@ -155,8 +155,9 @@ impl Tracking {
         }
     }
 
-    /// Sends the invalidation messages for `changes`, which a command of `session` has made. Its reply waits for them. Those
-    /// for the client itself are appended to `own`, because they must follow its reply.
+    /// Sends the invalidation messages for the `changes` made by a command of `session`. The command's reply waits
+    /// until they are sent. Messages for the writing client itself are appended to `own`, because they must follow its
+    /// reply.
     #[cold]
     pub fn tell(
         &self,
@@ -184,7 +185,8 @@ impl Tracking {
         self.broadcasts.collect(mailboxes, &mut changes.all, Some(session.id()), receipt);
     }
 
-    /// Sends all invalidation messages for `changes` by mail. They keep `receipt` until they have been sent.
+    /// Posts all invalidation messages for `changes` to their clients' IO threads. Each message keeps `receipt` alive
+    /// until it has been sent.
     #[cold]
     pub fn post(&self, mailboxes: &Mailboxes, changes: &mut Invalidations, receipt: Option<Arc<Receipt>>) {
         let mut changes = std::mem::take(changes);
@@ -206,7 +208,7 @@ impl Tracking {
             let mut message = None;
             for (client, key, by_client) in of_key {
                 let is_own_change = no_loop == Some(*client) && *by_client;
-                // A client in BCAST mode may have read keys before it changed its mode.
+                // Skip clients in BCAST mode. They are listed only for keys that they read before switching to it.
                 if let Some(&(thread, false)) = clients.get(client).filter(|_| !is_own_change) {
                     let keys = message.get_or_insert_with(|| array([&**key].into_iter()));
                     messages.push((*client, thread, Some(keys.clone())));

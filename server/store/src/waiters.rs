@@ -48,8 +48,8 @@ use threads::ExclusiveProof;
 pub struct Waiters {
     by_client: Mutex<HashMap<ClientId, Arc<Waiter>>>,
     counts: Mutex<Counts>,
-    /// The times at which commands run again although no key has changed: XREADGROUP CLAIM waits for entries to become
-    /// idle. Can contain clients that do not wait any more.
+    /// For each client, when to rerun its blocked command even if no key changes. XREADGROUP CLAIM needs this, because
+    /// it waits for entries to become idle. May include clients that are no longer blocked.
     retries_ms: Mutex<HashMap<ClientId, i64>>,
     /// Counts commands that end on a thread other than an IO thread.
     stats: OnceLock<Arc<ThreadStats>>,

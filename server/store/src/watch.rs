@@ -1,8 +1,8 @@
 //! WATCH: clients whose transactions fail when a key changes.
 //!
-//! Two places remember a WATCH. The side table of a slot contains, for each watched key, the IDs of the clients
-//! that watch it. [`Watches`] contains, for each of these clients, a flag that is set when one of its keys
-//! changes (Redis: `CLIENT_DIRTY_CAS`). EXEC reads this flag.
+//! A WATCH is recorded in two places. Each slot has a *side table* that maps its watched keys to the IDs of the clients
+//! that watch them. [`Watches`] holds a flag for each of these clients, which is set when one of its keys changes
+//! (Redis: `CLIENT_DIRTY_CAS`). EXEC reads this flag.
 
 use crate::Dataset;
 use crate::keys::lock_slot;

@@ -1,4 +1,5 @@
-//! The start time of each IO thread's current batch: a lower bound on the time that its commands see.
+//! The start time of each IO thread's current *batch* (the commands that it runs between two polls). It is a lower
+//! bound on the time that those commands see.
 //!
 //! Time is frozen during a script or transaction. Background expiry must not use a later time, or a key could disappear
 //! while a script is using it.
@@ -21,7 +22,8 @@ impl BatchClocks {
         }
     }
 
-    /// Sets or removes an upper limit for [`BatchClocks::earliest`], which acts like a batch that runs at that time.
+    /// Sets or removes an upper limit on the result of [`BatchClocks::earliest`], as if a batch were running with that
+    /// time.
     pub fn set_limit(&self, limit_ms: Option<i64>) {
         self.limit_ms.store(limit_ms.unwrap_or(i64::MAX), Relaxed);
     }

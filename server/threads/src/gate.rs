@@ -5,8 +5,8 @@
 //! it *exclusive access*. Each cell contains its thread's connections, so exclusive access covers all connections
 //! without further locks.
 //!
-//! Only the cells of active threads are included. A parked thread may lock its cell, but only to find out that it is
-//! parked.
+//! Exclusive access locks only the cells of active threads. A *parked* (unused) thread may lock its cell, but only to
+//! find out that it is parked.
 //!
 //! A function that needs exclusive access takes an [`ExclusiveProof`].
 //!
@@ -89,8 +89,8 @@ impl<S: Default> Gate<S> {
 
     /// Waits until all threads have finished their batches, and prevents new ones.
     ///
-    /// If a thread runs a slow command, the other threads do not have to wait for it: their locks are released, and all are
-    /// tried again.
+    /// If one thread is running a slow command, this releases the locks taken so far and retries, so that the other
+    /// threads need not wait for that command.
     ///
     /// Requires: this thread holds no lock of the gate and no slot.
     pub fn enter_exclusive(&self) -> Exclusive<'_, S> {

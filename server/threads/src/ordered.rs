@@ -5,7 +5,7 @@ use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 /// The mutex of a server component: the AOF, replication or the cluster state machine. A thread that holds one must not
-/// wait for the gate or a slot.
+/// wait for the exclusive-access gate or for a slot lock.
 #[derive(Default)]
 pub struct ComponentMutex<T>(Mutex<T>);
 

@@ -15,7 +15,7 @@ thread_local! {
     static IO_THREAD_INDEX: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Returns the number of this IO thread, or 0 on any other thread.
+/// Returns the index of this IO thread, or 0 on any other thread.
 #[inline]
 pub fn io_thread_index() -> usize {
     IO_THREAD_INDEX.with(Cell::get)

@@ -359,7 +359,7 @@ fn names_a_source(point: &Any<'_>) -> bool {
     elements(point.data).is_some_and(|fields| fields.iter().any(is_source))
 }
 
-/// As in OpenSSL, `anyExtendedKeyUsage` allows nothing.
+/// Returns the purposes that the extension allows. As in OpenSSL, `anyExtendedKeyUsage` allows none.
 fn purposes(usage: &ExtendedKeyUsage<'_>) -> Vec<Purpose> {
     let purposes =
         [usage.client_auth.then_some(Purpose::Client), usage.server_auth.then_some(Purpose::Server)];

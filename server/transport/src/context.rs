@@ -82,7 +82,8 @@ pub struct TlsContext {
 }
 
 impl TlsContext {
-    /// Loads the certificates and keys. `needs_trusted` is set if this server also connects to others.
+    /// Loads the certificates and keys. `needs_trusted` means that this server also connects to other servers, and
+    /// therefore needs CA certificates to verify them.
     pub fn load(options: &TlsOptions, needs_trusted: bool) -> Result<TlsContext, TlsError> {
         if options.cert_file.is_empty() {
             return Err(TlsError::Missing("tls-cert-file"));

@@ -61,7 +61,7 @@ pub struct CertificateSummary {
 impl CertificateSummary {
     pub fn of(certificate: &CertificateDer<'_>) -> Option<CertificateSummary> {
         let certificate = parse(certificate)?;
-        // DER puts a zero before a number whose top bit is set.
+        // Strip the leading zero byte that DER adds when the top bit is set.
         let raw = certificate.raw_serial();
         let digits = raw.strip_prefix(&[0]).filter(|rest| !rest.is_empty()).unwrap_or(raw);
         let serial = digits.iter().map(|byte| format!("{byte:02X}")).collect();

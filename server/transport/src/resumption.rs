@@ -1,12 +1,12 @@
-//! Tickets with which clients resume a session without a complete handshake.
+//! TLS session tickets, which let clients resume a session without a full handshake.
 
 use rustls::crypto::ring::Ticketer;
 use rustls::pki_types::UnixTime;
 use rustls::server::ProducesTickets;
 use std::sync::Arc;
 
-/// Creates and reads tickets. A ticket contains the whole session, encrypted with a key that only this server has, so that
-/// sessions need no memory here. New certificates come with a new key.
+/// Encrypts and decrypts session tickets. A ticket holds the whole session, so the server stores no session state. Only
+/// this server has the ticket key, which is replaced when certificates are reloaded.
 #[derive(Debug)]
 pub(crate) struct Tickets {
     ticketer: Arc<dyn ProducesTickets>,
@@ -42,7 +42,7 @@ impl ProducesTickets for Tickets {
         true
     }
 
-    /// Returns `tls-session-cache-timeout`.
+    /// Returns `tls-session-cache-timeout` in seconds, capped at rustls's ticket lifetime.
     fn lifetime(&self) -> u32 {
         self.lifetime_seconds.min(self.ticketer.lifetime())
     }

@@ -113,7 +113,8 @@ impl TlsSession {
         }
     }
 
-    /// Reads from the socket until there is some data.
+    /// Reads plaintext into `buf`. If none is buffered, reads from the socket until some is available or the stream
+    /// ends.
     pub fn read(&mut self, socket: &mut (impl Read + Write), buf: &mut [u8]) -> io::Result<Received> {
         let left = self.decrypted.len().min(buf.len());
         if left > 0 {
@@ -169,7 +170,7 @@ impl TlsSession {
 
     /// Sends `close_notify`.
     pub fn close(&mut self, socket: &mut impl Write) {
-        // Fails if the other side has closed the connection.
+        // Ignore errors: the peer may already have closed the connection.
         let _ = self.exchange(socket, &mut [], Outgoing::End);
     }
 

@@ -65,7 +65,7 @@ impl Hash {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum KeyType {
     Rsa,
-    /// An RSA key that may only be used with the padding PSS.
+    /// An RSA key that is restricted to PSS padding.
     RsaPss,
     Ecdsa(Curve),
     Ed25519,

@@ -67,7 +67,7 @@ pub(crate) enum Name {
     Uri(String),
     /// In a constraint, the mask follows the address.
     Address(Vec<u8>),
-    /// An `otherName` of this type, which cannot be compared.
+    /// An `otherName`, identified by its type OID. Its value cannot be compared.
     Other(String),
     /// An internationalized email address, or `None` if it cannot be decoded. It is an `otherName`, but email
     /// constraints apply to it.
@@ -76,7 +76,7 @@ pub(crate) enum Name {
     Opaque(u32),
 }
 
-/// The type of a [`Name::Mailbox`].
+/// The `otherName` type OID of a [`Name::Mailbox`].
 const SMTP_UTF8_MAILBOX: &str = "1.3.6.1.5.5.7.8.9";
 
 impl Name {
@@ -122,7 +122,7 @@ impl Name {
         }
     }
 
-    /// Compares with a constraint of the same kind. Returns `None` if this is not possible.
+    /// Whether this name matches a constraint of the same kind. Returns `None` if they cannot be compared.
     fn is_within(&self, constraint: &Name) -> Option<bool> {
         Some(match (self, constraint) {
             (Name::Host(host), Name::Host(base)) => {

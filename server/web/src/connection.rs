@@ -97,7 +97,7 @@ impl Connection<'_> {
         http.timer(TokioTimer::new()).header_read_timeout(READ_TIMEOUT);
         // The buffer size alone is not an exact limit, because one read can exceed it.
         http.max_header_size(HEAD_BYTES_MAX).max_buf_size(HEAD_BYTES_MAX);
-        // `nc` closes its side after the request.
+        // Clients such as `nc` shut down their write side after sending the request.
         http.half_close(true);
         tokio::select! {
             ended = http.serve_connection(TokioIo::new(stream), service) => ended.map_err(io::Error::other),

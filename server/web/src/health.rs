@@ -12,7 +12,7 @@ use session::HoldOwner;
 use store::Dataset;
 use threads::Loading;
 
-/// A stall fails the probes after this long, or sooner if the node has stopped serving clients.
+/// The probes fail once the node has been stalled for this long, or sooner if it has stopped serving clients.
 const STUCK_AFTER_MS: i64 = 10_000;
 /// The time allowed for an election and a reconnect, after the cluster detects a failed master.
 const ELECTION_MS: i64 = 5_000;

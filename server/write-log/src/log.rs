@@ -12,7 +12,8 @@
 //! **Invariants:** within one history, offsets never decrease, and the byte at an offset never changes.
 //! Chunks are removed only from the front, and only if no reader needs them.
 //!
-//! With several IO threads, most writes reach the chunks through [lanes](super::lanes).
+//! With several IO threads, most writes first go to per-thread buffers called [lanes](super::lanes), which are later
+//! merged into the chunks.
 //!
 //! `tests/models` checks this file with loom, under every thread interleaving.
 
@@ -88,7 +89,7 @@ pub enum Part {
 
 struct LogBuffer {
     chunks: VecDeque<Chunk>,
-    /// The total memory of the chunks.
+    /// The total allocated size of the chunks.
     chunk_room_bytes: usize,
     /// The offset of the first byte in the log.
     first: u64,
@@ -262,7 +263,7 @@ impl WriteLog {
         self.uncounted.excess_bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns the memory of the backlog while it is only [offered](Backlog::Offered).
+    /// Returns the backlog's size in memory if its state is [`Backlog::Offered`], and 0 otherwise.
     #[inline]
     pub fn offered_bytes(&self) -> u64 {
         self.uncounted.offered_bytes.load(Ordering::Relaxed)
@@ -316,7 +317,8 @@ impl WriteLog {
             tail.push_parts(commands, parts);
             unit.inspect(|audience| tail.push_for(*audience, EXEC));
             if !tail.aof_only.is_empty() {
-                // Readers notice new data only if the offset has changed.
+                // AOF-only commands have no offsets, and readers notice new data only if the offset changes, so append
+                // a PING.
                 tail.push_transient(PING);
             }
         })
@@ -727,7 +729,8 @@ impl Bytes {
         }
     }
 
-    /// Returns the memory of the bytes, as `used_memory` counts it. Any difference would cause evictions while a replica lags.
+    /// Returns the allocated size, exactly as `used_memory` counts it. Any difference would cause evictions while a
+    /// replica lags.
     fn room(&self) -> usize {
         match self {
             Bytes::Own(bytes) => counted(bytes.capacity()),

@@ -30,7 +30,7 @@ pub(crate) fn run(args: &CheckMove, abilities: ServerChecks) -> Result<(), Error
         for (node, report) in
             in_parallel(new, |node| Ok((node, inspect(node, &logins, abilities, args.to_cluster))))?
         {
-            // Sentinels can monitor a part of a cluster.
+            // A monitored master may belong to a cluster. If so, check the rest of that cluster too.
             if overview.kind == Kind::Sentinel && node.role == Role::Master && report.is_in_cluster {
                 seeds.extend(node.target.clone());
             }

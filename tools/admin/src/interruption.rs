@@ -8,7 +8,7 @@ const UP: &str =
 const DOWN: &str = "Some nodes may still be running. Run the same command again to stop them.";
 const CHOSEN_DATA: &str = "The chosen node may be the master, and the others may be syncing from it. Run the same command again to finish.";
 
-/// Returns `None` for a command that only reads, or for which a signal is the normal end.
+/// Returns the advice for `command`, or `None` if it is read-only or is normally stopped by a signal.
 pub(crate) fn advice(command: &Command) -> Option<&'static str> {
     Some(match command {
         Command::Cluster(command) => return of_cluster(command),

@@ -69,7 +69,7 @@ pub(crate) fn first_node(mut command: Command) -> Result<Command, Error> {
         }
         Command::Backup(args) => {
             let place = args.read_words()?;
-            // A series must not get a backup of another deployment.
+            // Treat `--dated` as a write, so that another deployment's backup is never added to a backup series.
             let effect = if args.dated { CommandEffect::Writes } else { CommandEffect::Confirms };
             if args.saves() {
                 args.access.node = any_node(&place, &mut args.access.login.servers, effect)?;
@@ -155,7 +155,7 @@ fn cluster_of(node: &str, seed: &mut Seed) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns the local deployment, if the node was found in one.
+/// Finds the seed for a cluster command. Returns the local deployment if the seed was found in one.
 fn cluster_node(seed: &mut Seed, effect: CommandEffect) -> Result<Option<DeploymentDir>, Error> {
     let dir = match &seed.place.options.nodes_dir {
         Some(dir) => Some(DeploymentDir::open(dir, Deployment::Cluster)?),
@@ -289,7 +289,7 @@ fn in_dir(dir: &DeploymentDir, login: &mut Login) -> Result<Address, Error> {
     Ok(first_in(dir).address())
 }
 
-/// Returns a node that knows the others, if possible one that runs.
+/// Picks the seed node of a local deployment. Prefers Sentinels to the servers they monitor, and then running nodes.
 fn first_in(dir: &DeploymentDir) -> &NodeDir {
     let first =
         dir.nodes.iter().min_by_key(|node| (node.role == Role::Server, process::pid_of(node).is_none()));

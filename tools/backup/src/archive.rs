@@ -127,7 +127,8 @@ impl RdbFile {
     /// Opens a file that the user has named. It belongs to a backup if a manifest beside it has its name and length.
     fn named(location: &Location) -> Result<RdbFile, Error> {
         let named = RdbFile::with_manifest(location)?;
-        // Backup files are never compressed, and must not be read until they are leased.
+        // Skip gzip detection for a backup's files. They are never compressed, and must not be read until a lease
+        // protects them from pruning.
         if named.listed.is_some() {
             return Ok(named);
         }

@@ -16,7 +16,8 @@ use survey::Error;
 /// The default of `--timeout`.
 pub const WAIT_S: u32 = 60;
 
-/// The subcommands of `backup`, each with its description and its own options. Each is also a flag.
+/// The subcommands of `backup`, each with its description and its own options. Each also exists as a flag, such as
+/// `--list`.
 const VERBS: [(&str, &str, &[&str]); 4] = [
     ("list", "Lists the complete backups in the subdirectories of DIRECTORY", &["json"]),
     ("verify", "Verifies a backup without a server", &["latest", "json"]),

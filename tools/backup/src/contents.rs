@@ -33,7 +33,7 @@ pub(crate) struct SlotUsage {
     /// The sizes of the largest value that cannot be split and of the largest stream. Small values are ignored.
     pub whole_bytes: u64,
     pub stream_bytes: u64,
-    /// The number of the last file with keys of this slot.
+    /// The index of the last file that has keys in this slot.
     pub file: usize,
 }
 
@@ -61,7 +61,7 @@ pub(crate) struct Contents {
     pub has_stock_indexes: bool,
     /// The large values of each file, selected or not.
     pub large: Vec<Vec<LargeValueInfo>>,
-    /// The dictionaries of `value-compression`, by the numbers of their files.
+    /// The `value-compression` dictionaries, keyed by file index.
     pub dictionaries: BTreeMap<usize, DictionaryContent>,
     /// The checksum of each file.
     pub sha256s: Vec<String>,

@@ -25,7 +25,7 @@ pub(crate) struct Deployment {
     pub kind: Kind,
     logins: Logins,
     pub master_name: Option<String>,
-    /// The nodes of a cluster, which are asked if the seed does not answer, or has left.
+    /// The cluster's nodes, used as fallbacks if the seed is unreachable or has left the cluster.
     members: Vec<Address>,
     /// The last INFO of a single server, and its age.
     server: Option<(Info, Stopwatch)>,
@@ -72,7 +72,8 @@ impl Deployment {
         Deployment::at(&access.node, access.login.load()?, access.master.clone())
     }
 
-    /// `master_name` chooses among the masters of a Sentinel.
+    /// Connects to `seed` and detects the kind of deployment. If it is a Sentinel, `master_name` selects one of its
+    /// masters.
     pub(crate) fn at(
         seed: &Address,
         logins: Logins,

@@ -10,7 +10,7 @@ use std::io::{self, Read, Write};
 use survey::{Error, table};
 
 const PIECE_BYTES: u64 = 256 << 10;
-/// Unpacking leaves this much space for other programs, or a twentieth of a small file system.
+/// The disk space to leave free for other programs. On a small file system, 5% of its size is left instead.
 const RESERVE_BYTES: u128 = 64 << 20;
 
 /// Decompresses `file` if it is gzipped, and otherwise returns it unchanged.
@@ -52,8 +52,8 @@ pub(crate) fn unpacked(file: OpenFile, location: &Location) -> Result<OpenFile, 
     OpenFile::local(copy).map_err(unwritable)
 }
 
-/// Fails before the file system is full, because a server may keep its data there. The size in a gzip file cannot be
-/// checked in advance: it wraps around at 4 GiB.
+/// Appends to the temporary file. Fails before the file system fills up, because a server may keep its data there. The
+/// space cannot be checked up front, because gzip's size field wraps around at 4 GiB.
 fn append(file: &mut File, piece: &[u8]) -> io::Result<()> {
     // Some file systems report no size.
     if let Some(disk) = nix::sys::statvfs::fstatvfs(&*file).ok().filter(|disk| disk.blocks() > 0) {

@@ -66,7 +66,7 @@ impl Drop for Lease {
     }
 }
 
-/// Returns the name of the new file.
+/// Creates a lease file, and returns its name.
 fn write(backup: &Location, prefix: &str) -> Result<String, Error> {
     let name = format!("{prefix}{}", unix_ms() + TERM_MS);
     backup.mark(&name).map(|()| name)

@@ -54,7 +54,7 @@ pub use records::Record;
 pub use restore::run as restore;
 pub use series::open;
 
-/// Requires: [`Backup::read_words`] has succeeded.
+/// Runs `balas backup`. Requires: [`Backup::read_words`] has succeeded.
 pub fn run(args: &Backup) -> Result<(), Error> {
     let directory = args.access.location(&args.directory)?;
     let name = args.access.series.as_deref();

@@ -16,7 +16,7 @@ pub(crate) const NAME: &str = "manifest.json";
 pub(crate) const FORMAT: u64 = 1;
 /// The size limit for a manifest. It is enough even for one file per slot.
 pub(crate) const BYTES_MAX: u64 = 16 << 20;
-/// Describes a backup with [`ManifestFile::scanned`].
+/// The message text for a backup whose files have [`ManifestFile::scanned`] set.
 pub(crate) const SCANNED: &str = "was read with SCAN and DUMP, so it is not point-in-time";
 
 #[derive(Serialize, Deserialize, Debug, Default)]
@@ -55,7 +55,7 @@ pub struct ManifestFile {
     /// Ranges with their first and last slot. Keys of other slots are left over from a migration, and do not belong to the
     /// backup.
     pub slots: Vec<[u16; 2]>,
-    /// The keys in these slots. `None` if the tool could not read the version of the file.
+    /// The number of keys in these slots. `None` if the tool could not parse the file's RDB format.
     pub keys: Option<u64>,
     /// The number of keys in other slots. Absent in manifests from older releases, which did not verify which node sent
     /// the file.

@@ -63,7 +63,8 @@ impl Entry {
     /// Whether this backup can stand in for an older one of its series.
     fn covers(&self, old: &Entry) -> bool {
         let (new, old) = (&self.manifest, &old.manifest);
-        // A series without a name forks if a replica becomes a deployment of its own.
+        // Unnamed backups must be directly related, because their series can mix two deployments after a replica is
+        // detached.
         (new.series.is_some() || may_be_related(old, new))
             && (!new.is_during_restore() || old.is_during_restore())
             && (!new.lacks_shard() || old.lacks_shard())
@@ -190,8 +191,8 @@ impl Series {
             held.extend(all[at].files.contains_key(HELD).then_some(at));
             recent.push(at);
         }
-        // Always hold the first and last, so that neither later collapses nor old, unacknowledged ones displace the one
-        // that matters.
+        // At most `HELD_MAX` backups are held. Always include the oldest and newest candidates, because either may be
+        // the one that the user needs. Among the rest, prefer the largest.
         let ends = [held.first().copied(), held.last().copied()];
         let mut held = Vec::from_iter(held);
         held.sort_by_key(|&at| Reverse((ends.contains(&Some(at)), size(&all[at].manifest.files), at)));

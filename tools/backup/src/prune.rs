@@ -1,4 +1,5 @@
-//! Deletes old backups, and releases those that are held.
+//! Deletes old backups. Also releases held backups, which are exempt from pruning because they precede a large data
+//! loss.
 
 use crate::args::Retention;
 use crate::policy::{ACCEPTED, Entry, HELD, Series};

@@ -36,7 +36,8 @@ pub(crate) struct Node {
 pub(crate) type Listing<T> = Result<Result<T, Error>, Error>;
 
 impl Node {
-    /// `wait_s` is the time that DUMP may take for a large value.
+    /// Connects to a shard's master. The IO timeout is at least `wait_s` seconds, because DUMP can be slow for a large
+    /// value.
     pub(crate) fn open(
         shard: &Shard,
         auth: &Auth,
@@ -54,7 +55,7 @@ impl Node {
         Ok(Node { reader, info, slots, begun: BTreeSet::new(), auth, age, evicted_keys: 0 })
     }
 
-    /// Prepares a new scan, also after an error.
+    /// Opens a new connection and resets the scan state. Safe to call after an error.
     pub(crate) fn reconnect(&mut self) -> Result<(), Error> {
         self.evicted_keys += self.reader.take_evicted_keys();
         self.reader = KeyReader::new(Client::open(self.address(), &self.auth)?, self.reader.pace.clone())?.0;
@@ -66,7 +67,8 @@ impl Node {
         self.reader.client.address()
     }
 
-    /// Fails if a node that is taken for a whole dataset is one shard of a cluster, as behind a proxy that hides the mode.
+    /// Fails if this supposedly standalone server is really one shard of a cluster, for example behind a proxy that
+    /// hides cluster mode.
     pub(crate) fn require_all_keys(&mut self) -> Result<(), Error> {
         if self.reader.redirects_keys()? {
             let reason = "is only one shard of a cluster, but does not report cluster mode. Use the cluster's own endpoint";

@@ -1,4 +1,5 @@
-//! The backups in the subdirectories of a directory: reads and lists them, and opens the latest.
+//! Reads and lists the backups in a directory's subdirectories, and opens the latest. A *series* is the backups of one
+//! deployment.
 
 use crate::archive::Archive;
 use crate::manifest::{self, Manifest};
@@ -48,7 +49,7 @@ fn read_for_latest(directory: &Location, name: Option<&str>) -> Result<Vec<Serie
 fn read_all(directory: &Location, name: Option<&str>) -> Result<(Vec<Series>, Vec<UnreadableBackup>), Error> {
     let failed = |error| directory.error("list", error);
     let listing = directory.list().map_err(failed)?;
-    // A bucket has no empty directories, apart from its root.
+    // Treat an empty prefix as a missing directory. In a bucket, only the root can be empty.
     if listing.files.is_empty()
         && listing.directories.is_empty()
         && !directory.is_local()
@@ -174,7 +175,8 @@ fn select(all: &[Series], of: impl Fn(&Series) -> Vec<&Entry>) -> Vec<(&Series, 
     entries
 }
 
-/// Returns the backups for `--verify --latest`. It changes nothing, so it need not choose between held backups and the newest.
+/// Returns the backups for `--verify --latest`. Verification is read-only, so it can cover both the newest backup and
+/// those held from before a data loss, without making the user choose.
 pub(crate) fn to_verify(directory: &Location, name: Option<&str>) -> Result<Vec<Location>, Error> {
     let all = read_for_latest(directory, name)?;
     if let [series] = &all[..]

@@ -44,7 +44,8 @@ pub(crate) fn run(mut options: Options) -> Result<(), Error> {
     if benchmark.options.command.is_empty() { benchmark.run_built_in() } else { benchmark.run_command() }
 }
 
-/// Unknown names are left out, as in `redis-benchmark`, but at least one must be known.
+/// Validates the test names in `-t`. Unknown names are skipped, as in `redis-benchmark`, but at least one must be
+/// known.
 fn check_test_names(options: &Options) -> Result<(), Error> {
     let Some(names) = &options.tests else { return Ok(()) };
     if !options.command.is_empty() {

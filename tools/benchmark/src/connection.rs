@@ -119,7 +119,7 @@ impl<'a> Connection<'a> {
         Ok(self.finish())
     }
 
-    /// Reads all that has arrived. If the server has closed the connection, no further event follows.
+    /// Reads all available data. If `is_closed`, reads to the end of the stream, because no further event will arrive.
     fn read(&mut self, buffer: &mut [u8], is_closed: bool) -> Result<(), Error> {
         if let State::Waiting { answered_at, .. } = &mut self.state {
             answered_at.get_or_insert_with(clock::now);

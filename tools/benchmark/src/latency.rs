@@ -73,8 +73,8 @@ impl Latencies {
         steps
     }
 
-    /// Returns the share of requests at each tenth of a millisecond, and above two milliseconds at each whole one.
-    /// Steps without further requests are left out.
+    /// Returns the cumulative distribution in steps of 0.1 ms, or of 1 ms above 2 ms. Steps that add no requests are
+    /// omitted.
     pub(crate) fn by_latency(&self) -> Vec<DistributionRow> {
         let mut recorded = self.cumulative().peekable();
         let (mut steps, mut limit_us, mut count) = (Vec::<DistributionRow>::new(), 100, 0);

@@ -71,7 +71,7 @@ pub(crate) struct Options {
     pub reads_last_argument: bool,
     pub repeats: bool,
     pub is_idle: bool,
-    /// How long a test may get no successful reply before it asks whether its servers still work.
+    /// How long a test may go without a successful reply before it checks that the servers are alive.
     pub stall_limit: Duration,
 
     pub format: Format,

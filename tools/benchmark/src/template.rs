@@ -36,7 +36,8 @@ pub(crate) struct Template {
 }
 
 impl Template {
-    /// Without `keyspace`, `__rand_int__` is ordinary text. So is `{tag}` outside a cluster.
+    /// Finds the placeholders in `request`. `__rand_int__` is one only if `keyspace` is set, and `{tag}` only in a
+    /// cluster.
     pub(crate) fn new(request: Vec<u8>, keyspace: Option<u64>, is_cluster: bool) -> Template {
         let find = |placeholder, is_wanted: bool| {
             if is_wanted { memmem::find_iter(&request, placeholder).collect() } else { Vec::new() }

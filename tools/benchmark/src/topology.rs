@@ -17,7 +17,7 @@ pub(crate) struct Master {
     pub slots: Vec<Slot>,
 }
 
-/// Requires: there is at least one master.
+/// A shared list of masters. Never empty.
 pub(crate) type Masters = Arc<Vec<Master>>;
 
 /// The list of masters, shared by all threads.
@@ -119,8 +119,8 @@ fn parse_masters(text: &str, from: &Endpoint) -> Option<Vec<ListedMaster>> {
         return None;
     }
     let listed = nodes.into_iter().map(|node| {
-        // The node that has replied does not know its own IP address before it has met another node, nor a port that is
-        // forwarded to it.
+        // For the replying node, prefer the address that we connected to. It does not know its own IP until it has met
+        // another node, and is unaware of port forwarding.
         let host = &node.address.host;
         let is_from = node.is("myself")
             && (host.is_empty() || matches!(from, Endpoint::Tcp(given) if given.host == *host));

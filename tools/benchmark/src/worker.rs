@@ -217,13 +217,14 @@ impl<'a> Worker<'a> {
         if !batch.is_empty() {
             self.refused_since = None;
             self.load.count(batch.end - batch.start, latency_us);
-            // The distribution has exactly as many requests as were asked for.
+            // Exclude the last batch's extra requests, so that the histogram has exactly the requested count.
             self.latencies
                 .record(latency_us, batch.end.min(self.load.options.requests).saturating_sub(batch.start));
         }
     }
 
-    /// After a refusal, asks for the masters and their slots. Gives up if nothing has succeeded for a long time.
+    /// Refreshes the slot map after a redirect or another retryable error. Fails if no request has succeeded within
+    /// `stall_limit`.
     fn follow_cluster(&mut self) -> Result<(), Error> {
         let options = &self.load.options;
         if let Some((node, text)) = self.refusal.take() {

@@ -125,8 +125,8 @@ impl Workers {
         }
     }
 
-    /// Fails if no request has finished for a long time, and a server does not answer a PING either. So a command
-    /// such as BLPOP can wait without a limit.
+    /// Fails if no request has finished within `stall_limit` and a server also fails to answer PING. The PING check
+    /// lets blocking commands such as BLPOP wait indefinitely.
     fn check_progress(&mut self) -> Result<(), Error> {
         let options = &self.load.options;
         let finished = self.load.tally().requests;

@@ -26,7 +26,7 @@ pub(crate) enum Error {
     Refused { context: &'static str, reply: String },
     #[error("Error: unexpected reply to {0}")]
     Unexpected(&'static str),
-    /// Something on this machine has failed. `context` starts the message.
+    /// A local IO error. `context` is the message prefix.
     #[error("{context}: {}", reason(.cause))]
     Local { context: String, cause: io::Error },
     #[error("Error writing to standard output: {}", reason(.0))]

@@ -109,7 +109,7 @@ impl<'a, 'b> Repl<'a, 'b> {
         Ok(None)
     }
 
-    /// In the debugger, the code after `eval` is one word.
+    /// Splits a line into arguments. In the Lua debugger, everything after `eval` is a single argument.
     fn split(&self, line: &[u8]) -> Option<Vec<Vec<u8>>> {
         let code = line.strip_prefix(b"eval ").or_else(|| line.strip_prefix(b"e "));
         match code {
@@ -132,7 +132,7 @@ impl<'a, 'b> Repl<'a, 'b> {
         let start = clock::now();
         let is_in_transaction = self.session.link.state.transaction.is_some();
         let result = self.session.execute(command, times);
-        // On a new connection, the rest of a script's transaction would run as single commands.
+        // Abort piped input, because after a reconnect the remaining commands would run outside the transaction.
         if result.is_err() && is_in_transaction && !self.input.is_terminal() {
             return result;
         }

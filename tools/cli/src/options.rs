@@ -28,7 +28,7 @@ pub(crate) struct Options {
     /// `-e`: an error reply ends the program.
     pub fails_on_error: bool,
     pub style: Style,
-    /// `--raw`: control characters reach a terminal.
+    /// `--raw`: print control characters unescaped, even on a terminal.
     pub is_raw: bool,
     pub shows_pushes: bool,
     pub is_verbose: bool,
@@ -109,7 +109,7 @@ impl Mode {
 pub(crate) enum StdinArgument {
     /// `-x`: standard input becomes the last argument.
     Last,
-    /// `-X`: the argument that equals this tag.
+    /// `-X`: standard input replaces the argument that equals this tag.
     Tagged(Vec<u8>),
 }
 

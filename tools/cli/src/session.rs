@@ -40,7 +40,7 @@ pub(crate) struct Session<'a> {
     style: Style,
     docs: Option<Rc<Docs>>,
     debugger: Debugger,
-    /// Exists in the interactive mode, which includes commands from standard input.
+    /// The Ctrl-C handler. Set only in interactive mode, which includes reading commands from a pipe.
     interrupt: Option<Rc<Interrupt>>,
 }
 
@@ -64,7 +64,8 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Requires: the line editor exists already, because it replaces the handlers of signals.
+    /// Installs the Ctrl-C handler. Requires: the line editor has already been created, because creating it replaces
+    /// signal handlers.
     pub(crate) fn become_interactive(&mut self) -> Result {
         self.interrupt = Some(Rc::new(Interrupt::install()?));
         Ok(())

@@ -13,7 +13,8 @@ pub struct ConnectionSettings {
     pub port: Option<u16>,
     pub user: Option<Vec<u8>>,
     pub password: Option<Vec<u8>>,
-    /// A URI has supplied a password, so the user of another complete login does not apply.
+    /// Whether a URI supplied the password. If so, a username that comes with its own password, as in the environment,
+    /// is not used.
     pub has_uri_login: bool,
     pub database: Option<i64>,
     pub has_tls: Option<bool>,
@@ -69,7 +70,8 @@ impl ConnectionSettings {
             self.has_tls = switch("BALASCLI_TLS")?;
         }
         self.tls.verify_hostname |= !self.tls.insecure && switch("BALASCLI_VERIFY_HOSTNAME")? == Some(true);
-        // An option replaces both variables of its pair, so that no CA is trusted besides the one that is given.
+        // Passing either `--cacert` or `--cacertdir` overrides both environment variables, so that no additional CA is
+        // trusted. `--cert` and `--key` work the same way.
         let (tls, file) = (&mut self.tls, |name| text(name).unwrap_or_default());
         if tls.cacert.is_empty() && tls.cacertdir.is_empty() {
             (tls.cacert, tls.cacertdir) = (file("BALASCLI_CACERT"), file("BALASCLI_CACERTDIR"));

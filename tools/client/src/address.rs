@@ -69,7 +69,7 @@ impl FromStr for Address {
 
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The host can come from a server, or be a URL in the wrong place.
+        // Sanitize the host: it may come from a server, or be a misplaced URL that contains a password.
         let host = printable(secrets::hide(&self.host));
         let port = self.port;
         if host.contains(':') { write!(f, "[{host}]:{port}") } else { write!(f, "{host}:{port}") }

@@ -11,8 +11,8 @@ use crate::tls::Tls;
 use protocol::Value;
 use std::time::Duration;
 
-/// The maximum number of connections used to reach a specific node through a load balancer. With six nodes, all of them
-/// miss once in 100,000 times.
+/// The maximum number of connections opened to reach a specific node through a load balancer. With six nodes, the
+/// chance that every attempt misses is about 1 in 100,000.
 const ATTEMPTS_MAX: usize = 64;
 /// The number of connections opened to detect a load balancer.
 const SAMPLES: usize = 12;
@@ -74,8 +74,8 @@ impl Client {
         Client::find(address, auth)?.map_err(|_| ClientError::OtherNode)
     }
 
-    /// Like [`Client::connect`], for the first step of a discovery. If the earlier node is gone, binds the address to the
-    /// one that answers.
+    /// Like [`Client::connect`], but if the node previously seen at this address is gone, accepts and remembers the one
+    /// that answers now.
     pub fn discover(address: &Address, auth: &Auth) -> Result<Client, ClientError> {
         Ok(Client::find(address, auth)?.unwrap_or_else(|other| {
             let (client, identity) = *other;
@@ -86,7 +86,8 @@ impl Client {
         }))
     }
 
-    /// Returns a connection to the node that an address is bound to, or else one to another node that answers there.
+    /// Connects to the node previously seen at `address`. The inner error holds a connection to a different node that
+    /// answered instead.
     fn find(address: &Address, auth: &Auth) -> Result<Result<Client, Box<(Client, Identity)>>, ClientError> {
         let Some(known) = &auth.known_nodes else { return Client::log_in(address, auth).map(Ok) };
         let (client, found) = Client::identified(address, auth, known.get(address).as_ref())?;

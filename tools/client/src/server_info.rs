@@ -23,7 +23,7 @@ pub enum MasterLink {
 pub enum RestoreState {
     Running,
     Unfinished,
-    /// The server has all keys, but its files do not.
+    /// All keys have been restored, but are not yet persisted.
     Saving,
 }
 
@@ -38,7 +38,8 @@ pub struct ConnectedReplica {
 }
 
 impl Info {
-    /// Some managed services omit `role`. Such a server is a master unless it reports a link to one.
+    /// Returns the server's role. Some managed services omit `role`, in which case a server counts as a master unless
+    /// it reports a link to one.
     pub fn role(&self) -> Option<ServerRole> {
         let is_sentinel = [self.text("redis_mode"), self.text("server_mode")].contains(&"sentinel");
         match self.text("role") {

@@ -6,8 +6,8 @@ use bytes::{Buf, BytesMut};
 pub const MARK_LEN: usize = 40;
 const LINE_BYTES_MAX: usize = 4096;
 
-/// Returns the next line without its `\n`, or no text if it is too long. Skips the empty lines that a server sends while
-/// it prepares.
+/// Returns the next line without its `\n`, or an empty string if it is too long. Skips the keepalive newlines that a
+/// server sends while preparing the snapshot.
 pub fn read_line<E>(
     connection: &mut Connection,
     receive: impl Fn(&mut Connection) -> Result<(), E>,

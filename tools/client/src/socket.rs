@@ -124,7 +124,7 @@ impl Socket {
     }
 }
 
-/// If no address of the host accepts the connection, returns the error of the first one.
+/// Tries each of the host's IP addresses in turn. If all fail, returns the first error.
 fn connect_tcp(address: &Address, options: &SocketOptions) -> io::Result<TcpStream> {
     let mut first_error = None;
     for at in address.resolve(options.preferred_family)? {

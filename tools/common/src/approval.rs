@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  Plan             what the command does, and what it deletes or overwrites  ─┐
-//!  LossPermit       what its source covers and its options allow               ├─▶ approve ─▶ Approval
+//!  LossPermit       the losses that its input and options allow                ├─▶ approve ─▶ Approval
 //!  ConfirmOptions   --dry-run and --yes                                       ─┘
 //! ```
 //!
@@ -257,7 +257,8 @@ impl Plan {
         Ok(Approval { losses: self.losses })
     }
 
-    /// Like [`Plan::approve`], but a question needs an answer or `--yes` even without a terminal.
+    /// Like [`Plan::approve`], but asks `question`, if any. It must be answered, or skipped with `--yes`, even without
+    /// a terminal.
     pub fn approve_asking(
         self,
         question: Option<&str>,

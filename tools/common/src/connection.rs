@@ -152,7 +152,7 @@ impl Password {
         self.given.as_deref()
     }
 
-    /// Returns the password for connections: the argument, or else `from_config`, or else that of the environment.
+    /// Returns the password from `--pass`, falling back to `from_config` and then to the environment.
     pub fn or(&self, from_config: Option<Vec<u8>>) -> Option<Vec<u8>> {
         self.given
             .clone()
@@ -194,7 +194,7 @@ impl Login {
         })
     }
 
-    /// Returns the login for one of two deployments. Its `own` settings replace the options, which are for both.
+    /// Returns the credentials for one of two deployments. Its `own` settings override the shared options.
     pub fn auth_for(&self, own: ConnectionSettings, other_has_tls: bool) -> Result<Auth, Error> {
         let has_tls = self.tls.tls.then_some(true).or(own.has_tls);
         // The options for TLS can be meant for the other deployment alone.
@@ -214,7 +214,8 @@ impl Login {
             tls,
             ..ConnectionSettings::default()
         })?;
-        // A shared user that has its own password is meant for the other deployment.
+        // If this URI has credentials and a shared password is also set, the shared username must be meant for the
+        // other deployment.
         if own.has_uri_login && self.password.or(None).is_some() {
             auth.user = own.user;
         }
@@ -251,7 +252,7 @@ pub struct SentinelLogin {
     /// The ACL user for the Sentinels [default: default]
     #[arg(long, value_name = "NAME", help_heading = "Connection")]
     sentinel_user: Option<String>,
-    // The last field, because the options that follow it would be under its heading for TLS.
+    // This field must come last, or later options would be listed under its TLS help heading.
     #[command(flatten)]
     pub servers: Login,
 }

@@ -24,8 +24,9 @@ fn path_to_type() -> Option<PathBuf> {
     Some(if typed.components().count() > 1 && typed.ends_with(NAME) && is_own(&typed) { typed } else { own })
 }
 
-/// Puts [`program`] into the hints of a message, which are written as `'balas cluster fix'` or `run: balas cluster fix`.
-/// This happens on output, because the dashboard and JSON reports show the same messages on other machines.
+/// Replaces `balas` with [`program`] in a message's suggested commands, written as `'balas cluster fix'` or `run: balas
+/// cluster fix`. This is done only when printing, because the dashboard and JSON reports show the same messages on
+/// other machines, where the path would be wrong.
 pub fn in_hints(message: String) -> String {
     // Match only known subcommands, because messages can also quote key names.
     const COMMANDS: [&str; 9] =

@@ -1,4 +1,4 @@
-//! Keeps the plans and the progress of a command out of its JSON.
+//! Routes plans and progress messages to stderr when stdout is reserved for JSON.
 
 use crate::invocation::in_hints;
 use std::fmt::{Arguments, Display};

@@ -1,8 +1,8 @@
 //! Generates the files for new nodes from the user's options and settings.
 //!
-//! No setting is dropped silently. An unusable setting is an error if it comes from an option. It only produces a note
-//! if it comes from a file, which was written for another machine, or from the test packages' `settings`, because
-//! release 0.2.0 accepted those.
+//! No setting is dropped silently. An unusable setting is an error if it comes from a command-line option. It only
+//! produces a note if it comes from a config file, which may have been written for another machine. The same applies to
+//! the `settings` of the Python and Node.js test packages, for compatibility with release 0.2.0.
 //!
 //! The files do not contain the path of the deployment, so its directory can be renamed and copied.
 
@@ -166,7 +166,7 @@ impl<'a> DeploymentTemplate<'a> {
                 "yes",
                 "this is a cluster. Pass --standalone for a single server",
             )?,
-            // A test may form a cluster of single servers.
+            // Leave `cluster-enabled` alone, because a test may build its own cluster from single servers.
             Topology::Server if starter != StartCommand::Up => {}
             _ => self.require("cluster-enabled", "no", "this is not a cluster")?,
         }
@@ -188,7 +188,8 @@ impl<'a> DeploymentTemplate<'a> {
         if let Some(count) = min_sync_replicas {
             self.require("min-sync-replicas", &count.to_string(), "--min-sync-replicas overrides it")?;
         }
-        // A Redis cluster node would make the same change, with a warning. Valkey keeps the value.
+        // Default to one database, which a Redis cluster node would otherwise enforce with a warning. Valkey does not
+        // enforce it.
         let has_one_database = shape == Topology::Cluster
             && self.options.server.is_none()
             && !self.servers.is("server-identity", "valkey")
@@ -225,7 +226,7 @@ impl<'a> DeploymentTemplate<'a> {
         self.require("requirepass", &password, reason)
     }
 
-    /// Returns a password from the line `user default`, if possible that of `requirepass`.
+    /// Returns a plaintext password from the `user default` rules, preferring one that equals `requirepass`.
     fn password_of_rules(&self) -> Option<String> {
         let file = text_of(self.users.as_deref().unwrap_or_default());
         let in_file = file.lines().filter_map(|line| line.trim().strip_prefix("user "));
@@ -269,7 +270,8 @@ impl<'a> DeploymentTemplate<'a> {
                 "'bind {bind}' lets other machines connect. Pass --bind 127.0.0.1 to prevent this"
             ));
         }
-        // The bus listens on the same addresses, and does not ask for the password.
+        // Set a cluster secret, because the cluster bus listens on the same addresses and `requirepass` does not
+        // protect it.
         let opens_bus =
             self.options.shape == Topology::Cluster && self.options.bind.is_some_and(|ip| !ip.is_loopback());
         if let Some(password) = self.servers.value("requirepass").filter(|_| opens_bus) {
@@ -320,7 +322,8 @@ impl<'a> DeploymentTemplate<'a> {
         }
         let usual =
             (starter == StartCommand::Up).then_some(if shape == Topology::Cluster { 7000 } else { 6379 });
-        // Almost every config file sets a port, but scripts rely on the default ports and parallel runs on free ones.
+        // Usually ignore the port in a config file. Almost every file sets one, but scripts expect the default ports,
+        // and parallel runs need free ones.
         let takes_port_of_file =
             (starter, shape) == (StartCommand::Up, Topology::Server) || self.uses_tls && !tls;
         let differs = self.servers.port(name).is_some_and(|given| Some(given) != port.or(usual));

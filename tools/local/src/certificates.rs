@@ -35,7 +35,8 @@ const CA_KEY: &str = "ca.key";
 
 const NODE_DAYS: i64 = 365;
 const CA_DAYS: i64 = 10 * 365;
-/// A certificate is renewed if fewer days are left. Balas nodes log warnings from then on.
+/// A certificate is renewed when it expires within this many days, which is also when Balas nodes start logging
+/// warnings.
 const RENEW_DAYS: i64 = 30;
 
 /// Only the user can read private keys.

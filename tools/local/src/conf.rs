@@ -61,10 +61,11 @@ cluster-node-timeout 5000
 cluster-ping-interval 250
 ";
 
-/// The Sentinels of `control` wait for this time, or twice as long, before they repeat a failover or correct a replica.
+/// The `failover-timeout` for `balas cluster control`. Sentinels wait this long, or twice as long, before retrying a
+/// failover or reconfiguring a replica.
 const CONTROLLED_FAILOVER_TIMEOUT_MS: &str = "5000";
 
-/// Returns the settings that `--config` replaces.
+/// Returns the default server settings, used when there is no `--config`.
 pub(crate) fn of_servers(options: &Options, counts: NodeCounts) -> Directives {
     let mut directives = Directives::built_in(match (options.starter, options.shape) {
         (StartCommand::Control, _) => CONTROLLED,

@@ -198,8 +198,8 @@ pub struct NewNode {
     pub users: Option<Vec<u8>>,
 }
 
-/// The settings that a deployment was created with, so that the same command can resume it. The file's first line is
-/// `masters`.
+/// The settings that a deployment was created with, so that the same command can resume it. The file holds the master
+/// count on its first line, followed by one directive per line.
 pub struct CreationRecord {
     pub masters: u16,
     /// The directives of the user.

@@ -63,7 +63,7 @@ pub fn run(
     Ok(())
 }
 
-/// Returns the loss of `keys` if this is a master that would stop without persisting them.
+/// Returns a `Loss` covering `keys` if the node is a master that would shut down without persisting its data.
 pub fn loss_at_stop(client: &mut Client, keys: Keys) -> Option<Loss> {
     let info = client.info().ok().filter(|info| info.is_master() && info.keys() > 0)?;
     let mut setting =

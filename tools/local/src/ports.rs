@@ -13,12 +13,13 @@ const CANDIDATES: Range<u16> = 10_000..20_000;
 /// Free ports that no other `balas cluster run` chooses while this value exists.
 #[derive(Default)]
 pub struct ReservedPorts {
-    /// `tests/src/ports.rs` takes the same locks.
+    /// One advisory lock per port. The test suite (`tests/src/ports.rs`) uses the same locks.
     locks: Vec<OwnedFd>,
 }
 
 impl ReservedPorts {
-    /// Returns further ports in ascending order. Neither they nor their bus ports are among `taken`.
+    /// Reserves `count` more ports, and returns them in ascending order. Neither they nor their bus ports are in
+    /// `taken`.
     pub fn choose(&mut self, count: u16, taken: &[u16]) -> Result<Vec<u16>, Error> {
         let mut candidates: Vec<u16> = CANDIDATES.collect();
         candidates.rotate_left(fastrand::Rng::with_seed(std::process::id().into()).usize(..CANDIDATES.len()));

@@ -89,7 +89,8 @@ impl Launcher {
             .map_err(|error| Error::file("write", node.output_path(), error))?;
         let errors = output.try_clone().map_err(|error| Error::file("open", node.output_path(), error))?;
         let log_start = log_len(node);
-        // `cluster up` opens this port later, so that the node starts even if it is taken.
+        // Start with the HTTP port disabled, so that a port conflict cannot prevent startup. `cluster up` enables it
+        // later.
         let closes_http_port =
             self.tie.is_none() && node.role == Role::ClusterNode && node.http_port().is_some();
         let child = self

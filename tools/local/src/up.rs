@@ -167,8 +167,8 @@ impl<'a> LocalDeployment<'a> {
         if self.dir.is_new() { self.restore(&self.options.data) } else { Ok(()) }
     }
 
-    /// Loads a backup or RDB files. `balas restore` is a process of its own, because it writes to the standard output, which
-    /// belongs to the user's command or to JSON.
+    /// Loads a backup or RDB files. `balas restore` runs as a child process so that its output can be captured, because
+    /// our stdout is reserved for the user's command or for JSON.
     pub fn restore(&self, files: &[PathBuf]) -> Result<(), Error> {
         if files.is_empty() {
             return Ok(());

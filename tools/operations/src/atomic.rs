@@ -3,7 +3,7 @@
 //! The nodes do the work, and leave nothing to repair if it fails. This module starts the migrations, and finds out how
 //! each has ended:
 //!
-//! | after the source has ended it | outcome |
+//! | state after the source ends the migration | outcome |
 //! |---|---|
 //! | the target owns the slots | they have moved |
 //! | a node is gone, or has been replaced | an error after which [`super::job`] tries again |
@@ -180,7 +180,8 @@ fn begin(
     mover.wait_until_mutually_known(cluster, step.source, step.target)?;
     let [source, target] = cluster.pair(step.source, step.target);
     wait_ready(source, target, &step.slots, mover.interrupt)?;
-    // Only MIGRATE notices that a key exists on both nodes.
+    // Fall back to MIGRATE if the target already has keys, because only MIGRATE detects a key that exists on both
+    // nodes.
     if keys::count(target, &step.slots)?.iter().any(|&keys| keys > 0) {
         return Ok(Err(format!("{} has keys in these slots", target.node.address)));
     }
@@ -349,8 +350,8 @@ impl Migration {
         entries.into_iter().find(|entry| entry.name == self.accepted.name)
     }
 
-    /// Cancels all exports of the source, if this one is running. Does nothing during a hand-over: Valkey would accept
-    /// writes again, and lose them when the target takes the slots.
+    /// Cancels all of the source's outgoing migrations, if this one is still running. Does nothing during the final
+    /// ownership handover: Valkey would resume writes, and lose them when the target takes the slots.
     fn cancel(&self, source: &mut Member) -> Result<(), Error> {
         let entries = migrations_of_source(source)?;
         if !entries.iter().any(Entry::is_handing_over)
@@ -443,7 +444,8 @@ impl Migration {
         source.refresh().or_else(|error| if error.is_reply() { Ok(()) } else { Err(error) })
     }
 
-    /// Requires: both nodes have their roles and slots as before the migration.
+    /// Determines why the migration failed, and whether to fall back to MIGRATE. Requires: both nodes still have their
+    /// original roles and slots.
     fn explain_failure(
         &self,
         source: &Member,
@@ -462,7 +464,7 @@ impl Migration {
             Some(import) if !import.message.contains("OOM") && denials(target)? > self.accepted.denials => {
                 return Ok(Outcome::Refused(format!("the ACL rules on {to} deny masteruser's commands")));
             }
-            // The node that has not caused the failure sees only that the connection has ended.
+            // Use the message from the node that caused the failure. The other node sees only a closed connection.
             Some(import) if import.message.is_empty() || import.message.starts_with("Connection lost") => {
                 (from.clone(), export.message)
             }

@@ -82,7 +82,8 @@ impl SlotMover<'_> {
         let Some(&last) = slots.last() else { return Ok(()) };
         let id = cluster.node(target).id.clone();
         cluster.members[target].set_slots(slots, &["NODE", &id])?;
-        // If the target fails before a replica knows of its new slots, only the source can still give them an owner.
+        // Wait for the target's replicas before the source gives up the slots. Otherwise, a failover of the target
+        // could leave the slots without an owner.
         replicas.retain(|&replica| learns_of_owner(&mut cluster.members[replica], last, &id));
         cluster.members[target].request(&["PING"])?;
         let member = &mut cluster.members[source];

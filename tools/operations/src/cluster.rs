@@ -263,8 +263,8 @@ impl Cluster {
         Cluster::load(&Client::resolve_seed(address, auth)?, auth)
     }
 
-    /// Surveys the nodes that `seed` knows, and takes over the connections. The seed's view may be stale, so nodes and
-    /// addresses known only to other members are added.
+    /// Discovers and connects to the nodes that `seed` knows. The seed's view may be stale, so nodes and addresses
+    /// known only to other members are added.
     pub fn load(seed: &Address, auth: &Auth) -> Result<Cluster, Error> {
         let mut survey = Survey::of_cluster(seed, auth, Scope::Slots)?;
         let mut member_at = |address: &Address| match survey.take_connection(address)? {
@@ -309,7 +309,8 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Whether a node knows another node of this cluster. One that was reset does not, and may belong to another cluster.
+    /// Whether `member` knows any other node in this cluster. A node that was reset does not, and may have joined
+    /// another cluster.
     pub fn is_known_to(&self, member: &Member) -> bool {
         self.nodes().any(|node| node.id != member.node.id && member.view.by_id(&node.id).is_some())
     }
@@ -359,7 +360,7 @@ impl Cluster {
         self.members.iter().map(|member| &member.node).chain(self.absent.iter().map(|absent| &absent.node))
     }
 
-    /// Requires: the members are different.
+    /// Borrows two members mutably. Requires: the indexes differ.
     pub fn pair(&mut self, source: usize, target: usize) -> [&mut Member; 2] {
         self.members.get_disjoint_mut([source, target]).expect("source and target are different members")
     }
@@ -421,7 +422,8 @@ impl Cluster {
         self.members[1..].iter().all(|member| member.view.owners() == owners)
     }
 
-    /// Returns a member as the other nodes know it. An address such as `localhost` is valid only for this process.
+    /// Returns a member's entry in another node's CLUSTER NODES. The address that we connected to, such as `localhost`,
+    /// may not work for other nodes.
     pub fn as_known(&self, member: usize) -> &Node {
         let node = self.node(member);
         self.lines_of(&node.id).find(|line| !line.is("myself") && !line.is("noaddr")).unwrap_or(node)

@@ -68,7 +68,7 @@ pub fn join(
     Ok(())
 }
 
-/// Makes the nodes empty again, after an error. A master that has got keys meanwhile refuses this.
+/// Resets the nodes after an error. A master that has received keys in the meantime rejects the reset.
 pub fn undo(cluster: &mut Cluster) {
     for member in &mut cluster.members {
         if let Err(error) = member.request(&["CLUSTER", "RESET", "HARD"]) {

@@ -4,13 +4,13 @@ use client::Address;
 use survey::Error;
 
 pub enum Event<'a> {
-    /// A phase begins that moves `keys` keys, to be followed by `later_keys` using another method. The counts include
-    /// keys already sent for slots that have not moved.
+    /// A phase begins that will move `keys` keys. Another `later_keys` will be moved key by key afterward. After a
+    /// retry, the counts again include keys that were already sent for unfinished slots.
     Begins {
         keys: u64,
         later_keys: u64,
     },
-    /// A slot has a new owner, which has got `keys` keys.
+    /// A slot has moved to `target`, along with `keys` keys.
     SlotMoved {
         slot: u16,
         keys: u64,

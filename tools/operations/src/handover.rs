@@ -14,8 +14,8 @@ pub fn obstacle(cluster: &mut Cluster) -> Option<String> {
     obstacle_without(cluster, None)
 }
 
-/// Like [`obstacle`], but the replica with the ID `leaving` need not have its data. It may run an older version that
-/// cannot copy its master.
+/// Like [`obstacle`], but does not require the replica with ID `leaving` to be in sync. It may run an older version
+/// that cannot replicate from its new master.
 pub fn obstacle_without(cluster: &mut Cluster, leaving: Option<&str>) -> Option<String> {
     if let Some(absent) = cluster.absent.first() {
         return Some(absent.error.to_string());

@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use survey::Error;
 use survey::clock::pause;
 
-/// The number of attempts in a row that may fail. After a restart, a master refuses keys for up to 5 s.
+/// The maximum number of consecutive failures. The retries must outlast the up to 5 s for which a restarted master
+/// rejects keys.
 const ATTEMPTS_MAX: u64 = 8;
 /// The delay before a retry, multiplied by the number of failures.
 const BACKOFF_MS: u64 = 250;
@@ -22,7 +23,7 @@ pub struct SlotAssignment {
 }
 
 impl SlotAssignment {
-    /// `masters` are the members for which the transfer was planned.
+    /// Converts a planned transfer. `masters` maps the plan's master indexes to indexes in `cluster.members`.
     pub fn of(cluster: &Cluster, masters: &[usize], transfer: &Transfer) -> SlotAssignment {
         SlotAssignment {
             target: cluster.node(masters[transfer.target]).id.clone(),
@@ -58,7 +59,7 @@ pub fn persist(
     }
 }
 
-/// Moves the slots of the goals, and reports each of them once.
+/// Moves each slot in `goals` to its target, retrying after errors. Reports each slot to the observer only once.
 pub fn reach(
     cluster: &mut Cluster,
     goals: &[SlotAssignment],
@@ -96,7 +97,7 @@ pub fn reach(
 /// Repairs what a failed attempt has left.
 fn repair(cluster: &mut Cluster, slots: &[u16], mover: &mut SlotMover<'_>) -> Result<(), Error> {
     let mut options = mover.options;
-    // A repair can move keys against the direction of the transfer.
+    // A repair can move keys from the target back to the source, so `Replace` could overwrite the wrong copy.
     if options.on_conflict == OnConflict::Replace {
         options.on_conflict = OnConflict::KeepOwners;
     }

@@ -16,7 +16,7 @@ const ROUND_KEYS_MAX: usize = 2560;
 const ROUND_BYTES_MAX: u64 = 8 << 20;
 /// A round that takes longer halves the size of the next one.
 const ROUND_MS: u64 = 20;
-/// The time that a reply may take beyond the timeout of MIGRATE.
+/// How much longer than MIGRATE's own timeout to wait for its reply.
 const REPLY_MARGIN: Duration = Duration::from_secs(60);
 
 /// What happens to a key that exists on both nodes.
@@ -68,7 +68,7 @@ pub fn migrate_command(target: &Address, db: u32, timeout_ms: u64, auth: &Auth) 
     words
 }
 
-/// Returns the login for MIGRATE. A node without a password refuses one.
+/// Returns the credentials for MIGRATE. They are empty if the target has no password, because it would reject AUTH.
 pub fn login_for(target: &mut Member, auth: &Auth) -> Auth {
     let is_refused =
         |command: Vec<&[u8]>| target.client.call(&command).is_err_and(|error| error.code() == "ERR");
@@ -157,7 +157,7 @@ impl KeyMover {
         KeyMover { source, target, address, login, options, round_keys: ROUND_KEYS_MIN }
     }
 
-    /// Moves all keys of the slots, and adds their numbers to `moved`. Fails after the second signal.
+    /// Moves all keys in `slots`, adding each slot's key count to `moved`. Aborts on the second interrupt signal.
     ///
     /// Requires: the slots are open on the source.
     pub fn drain(
@@ -172,7 +172,8 @@ impl KeyMover {
         for db in databases(source)? {
             in_database(source, db, |source| {
                 if db != 0 && count_in(source, slots)?.iter().any(|count| *count > 0) {
-                    // If the target lacks the database, MIGRATE fails only after it has stored the keys in another one.
+                    // Check that the target has the database. Otherwise MIGRATE would store the keys in the wrong one
+                    // before failing.
                     in_database(target, db, |_| Ok(()))?;
                 }
                 let mut sides = MigrationEndpoints { source, target, db };
@@ -212,7 +213,8 @@ impl KeyMover {
             keys.extend(reply.items().iter().filter_map(Value::bytes).map(|key| (*at, key.to_vec())));
         }
         keys.truncate(fitting(source, &keys)?);
-        // If the listed slots have become empty since they were counted, later slots can still have keys.
+        // Start with an empty group, so that the caller continues even if these slots were emptied after being counted.
+        // Later slots may still have keys.
         let mut groups: Vec<Group> = wanted.first().map(|(at, _)| (*at, Vec::new())).into_iter().collect();
         for (at, key) in keys {
             match groups.last_mut() {
@@ -322,7 +324,7 @@ fn differing(sides: &mut MigrationEndpoints<'_>, keys: &[Vec<u8>]) -> Result<Vec
     in_database(sides.target, sides.db, |target| {
         let mut differing = Vec::new();
         for key in keys {
-            // A source that migrates the slot redirects for the keys that it has moved.
+            // Skip keys that have already moved, for which the source replies with a redirect.
             let Value::Bulk(ours) = ask(source, "DUMP", key)? else { continue };
             match ask(target, "DUMP", key)? {
                 Value::Error(text) => return Err(target.refusal(String::from_utf8_lossy(&text).into_owned())),

@@ -79,7 +79,7 @@ fn estimate_memory(master: &mut Member, slots: &[u16]) -> Result<Vec<u64>, Error
     Ok(counts.into_iter().zip(&samples).map(estimate).collect())
 }
 
-/// Estimates the memory of the keys that have an expiry time, from random ones. `info` has the section `keyspace`.
+/// Estimates the memory usage of keys with a TTL from a random sample. `info` must include the `keyspace` section.
 pub fn volatile_bytes(master: &mut Member, info: &Info) -> Result<u64, Error> {
     let mut sum = 0.0;
     for db in keys::databases(master)? {

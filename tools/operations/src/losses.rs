@@ -51,7 +51,8 @@ pub fn stakes(cluster: &mut Cluster) -> Vec<SlotsAtRisk> {
     stakes
 }
 
-/// Returns the slots that a node has in any view, unless a member claims them with at least its config epoch.
+/// Returns the slots that any member attributes to node `id`, except those that a member claims with an equal or higher
+/// config epoch.
 fn last_owned(cluster: &Cluster, id: &str) -> BTreeSet<u16> {
     let claims = cluster.claims();
     let mut slots = BTreeSet::new();
@@ -73,7 +74,8 @@ fn migrating_to(cluster: &mut Cluster, id: &str) -> BTreeSet<u16> {
     slots.into_iter().collect()
 }
 
-/// Whether a master imports one of the slots, or has its keys without owning it. It has then replaced their target.
+/// Whether a master is importing one of the slots, or has keys in one without owning it. Such a master must have
+/// replaced the original migration target.
 fn has_other_receiver(cluster: &mut Cluster, slots: &[u16]) -> bool {
     cluster.members.iter_mut().filter(|member| member.node.is_master()).any(|master| {
         let foreign: Vec<u16> = slots.iter().copied().filter(|&slot| !master.node.owns(slot)).collect();
@@ -95,7 +97,8 @@ pub fn of_repair(cluster: &mut Cluster, slots: &[u16]) -> Vec<Loss> {
     losses
 }
 
-/// Fails if a replica has the keys of slots without an owner. It would follow their new owner, and delete them.
+/// Fails if a replica holds the keys of unowned slots. Reassigning the slots would make it replicate the new owner and
+/// lose those keys.
 pub fn require_no_copy(cluster: &mut Cluster) -> Result<(), Error> {
     let uncovered = cluster.uncovered();
     let mut copies = Vec::new();
@@ -130,7 +133,8 @@ pub fn of_dataset(cluster: &mut Cluster, member: usize) -> Result<Option<Loss>, 
     }
     let is_copy = match node.master.as_deref().map(|id| cluster.successor(id)) {
         None => false,
-        // A master that has restarted without its files needs the keys of its replica.
+        // A disconnected replica of an empty master may have the only copy, because the master may have restarted
+        // without its files.
         Some(Some(master)) => {
             info.is_linked()
                 || cluster.node(master).slots.is_empty()
@@ -152,7 +156,8 @@ pub fn of_removal(cluster: &mut Cluster, id: &str) -> Result<Vec<Loss>, Error> {
     Ok(losses)
 }
 
-/// Returns the function libraries that a node loses if it gets those of `source`. A replica keeps none of its own.
+/// Returns the function libraries that `node` loses by receiving `source`'s libraries. If `as_replica`, it also loses
+/// those that `source` lacks.
 pub fn of_libraries(node: &mut Member, source: &mut Member, as_replica: bool) -> Result<Vec<Loss>, Error> {
     let (own, new) = match functions::libraries(node).and_then(|own| Ok((own, functions::libraries(source)?)))
     {

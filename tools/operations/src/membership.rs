@@ -18,13 +18,13 @@ const MEET_AGAIN_MS: u64 = 2000;
 const POLL_MS: u64 = 10;
 /// The time for a replica to load the dataset of its new master, during which it refuses CLUSTER commands.
 const LOADING_TIMEOUT_MS: u64 = 600_000;
-/// A node that has redirected no client for this time has no busy clients left.
+/// If a node sends no MOVED redirect for this long, its active clients are assumed to have left.
 const QUIET_MS: u64 = 500;
 const LEAVE_TIMEOUT_MS: u64 = 10_000;
 /// The time for a node to write an empty dataset, after it has finished a snapshot that was running.
 const SAVE_TIMEOUT_MS: u64 = 60_000;
 
-/// No key may be lost when a node leaves its shard.
+/// The permit for removing a node from its shard. It allows no data loss.
 pub const KEEP_ALL_KEYS: LossPermit = LossPermit {
     allowed: Vec::new(),
     advice: "No reachable master has these keys. Start their master, or run 'balas cluster recover' or 'fix' first",
@@ -43,8 +43,9 @@ pub fn own_data(member: &mut Member) -> Result<Option<&'static str>, Error> {
     })
 }
 
-/// Gives an empty node a new ID if it has belonged to a cluster, and returns whether it did. For a minute after CLUSTER
-/// FORGET, gossip makes all nodes forget the old ID again, even if the node has joined and got keys meanwhile.
+/// Gives an empty node a new ID if it has belonged to a cluster, and returns whether it did. Reusing the old ID is
+/// unsafe: CLUSTER FORGET spreads through gossip for a minute, so the node could be forgotten again after rejoining and
+/// receiving keys.
 pub fn renew_id(member: &mut Member) -> Result<bool, Error> {
     let has_past =
         member.client.cluster_info()?.number("cluster_current_epoch").is_some_and(|epoch| epoch > 0);
@@ -199,7 +200,7 @@ pub fn forget(
 pub fn require_not_awaited(cluster: &mut Cluster, id: &str) -> Result<(), Error> {
     for master in cluster.members.iter_mut().filter(|member| member.node.slot_count() > 0) {
         let in_sync = master.in_sync();
-        // A restarted master lists no set until it has stored one.
+        // Check CLUSTER NODES too, because a restarted master reports no in-sync set until it has stored a new one.
         let is_replica = master.view.replicas_of(&master.node.id).any(|replica| replica.id == id);
         let may_be_member = is_replica || in_sync.set.iter().any(|member| member == id);
         if in_sync.status == InSyncStatus::Waiting && may_be_member {
@@ -218,8 +219,8 @@ pub fn require_not_awaited(cluster: &mut Cluster, id: &str) -> Result<(), Error>
     Ok(())
 }
 
-/// Waits for a moment while a node that has given its slots away still redirects clients. After its reset, they would
-/// get CLUSTERDOWN instead.
+/// Waits briefly until a drained node stops sending MOVED redirects. Once it is reset, remaining clients would get
+/// CLUSTERDOWN instead.
 pub fn wait_for_clients_to_leave(member: &mut Member, interrupt: &Interrupt) -> Result<(), Error> {
     let watch = Stopwatch::start();
     let mut quiet = Stopwatch::start();

@@ -102,8 +102,8 @@ pub fn run(
     restarted::require_complete_members(cluster, &plan.disown)?;
     let id = cluster.node(plan.owner).id.clone();
     for &node in &plan.disown {
-        // A master deletes the keys of a slot that it loses through gossip, but not of one that it imports. DELSLOTS
-        // fails if gossip has been faster.
+        // Switch the slots to IMPORTING, because a master deletes the keys of a slot that it loses through gossip,
+        // unless it is importing that slot. DELSLOTS fails harmlessly if gossip has already reassigned the slots.
         let member = &mut cluster.members[node];
         drop(member.for_slots("DELSLOTS", slots, &[]));
         member.set_slots(slots, &["NODE", &id])?;
@@ -143,7 +143,8 @@ fn require_no_other_owner(cluster: &mut Cluster, plan: &Repair, slots: &[u16]) -
     losses::require_no_copy(cluster)
 }
 
-/// Closes the migrations that have not moved a key, so that a target which refuses keys gets no more clients.
+/// Cancels migrations that have not moved any keys, so that clients are no longer redirected to a target that rejects
+/// writes.
 pub fn close_unused(cluster: &mut Cluster) -> Result<(), Error> {
     cluster.reload()?;
     let open = cluster.open_slots();
@@ -152,7 +153,7 @@ pub fn close_unused(cluster: &mut Cluster) -> Result<(), Error> {
         let (_, unused) = split_by_keys(cluster, target, slots)?;
         cluster.members[plan.owner].set_slots(&unused, &["STABLE"])?;
         cluster.members[target].set_slots(&unused, &["STABLE"])?;
-        // A redirected client can have created a key in the meantime.
+        // Reopen any slot in which a redirected client has created a key in the meantime.
         let (used, _) = split_by_keys(cluster, target, unused)?;
         let (source_id, target_id) = (cluster.node(plan.owner).id.clone(), cluster.node(target).id.clone());
         cluster.members[target].set_slots(&used, &["IMPORTING", &source_id])?;

@@ -1,8 +1,8 @@
 //! Detects a master that may be missing keys that another node in its shard has, for example after a restart without
 //! its files.
 //!
-//! Waiting until the master is available is not enough. An asynchronous master resumes serving after the node timeout,
-//! but a returning replica still takes over until the master's first write.
+//! Waiting until the master is available is not enough. With asynchronous replication, it resumes serving after the
+//! node timeout, but until its first write, a returning replica can still take over with the missing keys.
 
 use crate::cluster::{Cluster, view_of};
 use client::topology::{Node, View};
@@ -45,7 +45,8 @@ pub fn advice(Node { address, id, .. }: &Node) -> String {
     )
 }
 
-/// Returns the nodes that may have keys which a Balas master of a cluster lacks.
+/// Returns the nodes that may have keys missing from `master`. Empty unless `master` is a Balas cluster node with
+/// slots.
 pub fn awaited(master: &mut Client, info: &Info, auth: &Auth) -> Result<Vec<Node>, Error> {
     if !info.is_balas() || !info.is_in_cluster() {
         return Ok(Vec::new());
@@ -53,7 +54,7 @@ pub fn awaited(master: &mut Client, info: &Info, auth: &Auth) -> Result<Vec<Node
     let view = view_of(master)?;
     let Some(myself) = view.myself().filter(|node| !node.slots.is_empty()) else { return Ok(Vec::new()) };
     let is_down = |node: &Node| node.is_suspected() || !node.is_connected;
-    // The master that this one has replaced is listed as a master until it is back.
+    // This shard's previous master is listed as a master without slots until it comes back.
     let may_be_former = |node: &Node| node.is_master() && node.slots.is_empty() && is_down(node);
     let lacks_replica = info.number("connected_slaves") < Some(view.replicas_of(&myself.id).count() as u64);
     let holds_back = (lacks_replica || view.members().any(may_be_former)) && holds_back(master, &view);
@@ -75,7 +76,8 @@ pub fn awaited(master: &mut Client, info: &Info, auth: &Auth) -> Result<Vec<Node
     Ok(replicas.chain(former).cloned().collect())
 }
 
-/// Whether a master says that the cluster is down, although it reaches an owner of each slot.
+/// Whether the master is deliberately not serving: it reports the cluster as down even though every slot has a
+/// reachable owner.
 fn holds_back(master: &mut Client, view: &View) -> bool {
     view.covered() == SLOT_COUNT
         && view.members().all(|node| node.slots.is_empty() || !node.is_suspected())

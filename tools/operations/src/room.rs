@@ -1,7 +1,7 @@
-//! Estimates what the targets of moves must evict, and divides large moves into rounds.
+//! Estimates how much the target of a slot migration must evict, and splits large migrations into rounds.
 //!
-//! A target cannot evict the keys of a running atomic migration. So one large migration would replace even its hottest keys, or
-//! not fit at all. After each round, the keys that have arrived compete with the others.
+//! A target cannot evict keys that it is still importing atomically. One large migration would therefore displace even
+//! its hottest keys, or not fit at all. After each round, the imported keys become evictable like any others.
 
 use crate::cluster::{Cluster, Member};
 use crate::load;
@@ -14,7 +14,7 @@ use survey::{Error, Interrupt, table};
 const ROUND_DIVISOR: u64 = 4;
 const ROUNDS_MAX: u64 = 16;
 
-/// The slots that go from one member to another.
+/// A source member's index, a target member's index, and the slots that move between them.
 pub type SlotFlow<'s> = (usize, usize, &'s [u16]);
 
 /// A target that may have less free memory than its new keys need.
@@ -110,7 +110,8 @@ impl MemoryShortage {
         })
     }
 
-    /// Returns the round of each slot. Slots that will not fit stay together, so that the target refuses them before it evicts.
+    /// Assigns each slot to a round. If the keys cannot fit even with eviction, all slots share one round, so that the
+    /// target rejects them before evicting anything.
     fn rounds(&self) -> impl Iterator<Item = (u16, u64)> {
         let total_bytes = sum(self.slots.values());
         let least_bytes = (total_bytes - self.sure_bytes()).div_ceil(ROUNDS_MAX);

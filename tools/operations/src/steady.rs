@@ -50,8 +50,8 @@ pub fn disagreement(cluster: &mut Cluster) -> Option<String> {
     obstacle(cluster).or_else(|| slots(cluster))
 }
 
-/// Returns a check that reports an obstacle until it is clear whether an interrupted run added the node. Until then,
-/// the node must keep its ID: the cluster could still learn that ID, and would keep it as a failed node.
+/// Returns a check that reports an obstacle while a handshake from an interrupted `add-node` is in progress. The node
+/// must not be reset until then, or the cluster could learn its old ID and keep that as a failed node.
 pub fn handshake_of(
     address: &Address,
     auth: &Auth,
@@ -66,7 +66,7 @@ pub fn handshake_of(
     })
 }
 
-/// Describes an absent node that may have keys which no member has.
+/// Describes an unreachable node that may have the only copy of some keys.
 pub fn missing_master(cluster: &mut Cluster) -> Option<String> {
     let stake = losses::stakes(cluster).into_iter().next()?;
     Some(format!("{}, and {}", cluster.absent[stake.absent].error, stake.reason))
@@ -83,7 +83,7 @@ pub fn running_absent(cluster: &mut Cluster) -> Option<String> {
     })
 }
 
-/// Describes a missing master that a member still reaches.
+/// Describes a master that we cannot reach, but that another node still can.
 fn reached_absent(cluster: &mut Cluster) -> Option<String> {
     losses::stakes(cluster).iter().find_map(|stake| {
         let Node { id, address, .. } = &cluster.absent[stake.absent].node;
@@ -100,7 +100,8 @@ fn waiting_master(cluster: &mut Cluster) -> Option<String> {
     })
 }
 
-/// Describes a running atomic migration. Its slots are about to change their owner, and its target counts their keys.
+/// Describes a running atomic migration. It prevents planning, because its slots are about to change owners and their
+/// keys appear on both nodes.
 fn atomic_migration(cluster: &mut Cluster) -> Option<String> {
     cluster.members.iter_mut().filter(|member| member.node.is_master()).find_map(|master| {
         let entry = master.migrations().ok()?.into_iter().find(Entry::is_running)?;

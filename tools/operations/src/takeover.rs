@@ -103,7 +103,7 @@ pub fn doubt(cluster: &mut Cluster) -> Option<String> {
 
 fn sign_of_life(cluster: &mut Cluster, master: &Node) -> Option<String> {
     let in_shard = |node: &Node| node.id == master.id || node.master.as_ref() == Some(&master.id);
-    // Such a node is loading, is busy, or does not accept the login.
+    // An error reply means that the node is alive: it is loading, is busy, or rejects our credentials.
     if let Some(absent) =
         cluster.absent.iter().find(|absent| in_shard(&absent.node) && absent.error.is_reply())
     {

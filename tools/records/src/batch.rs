@@ -39,7 +39,7 @@ impl Batch {
         self.commands.len()
     }
 
-    /// Returns the slot of the command with this number.
+    /// Returns the slot of the command at index `number`.
     pub fn slot(&self, number: usize) -> Slot {
         self.commands[number].0
     }

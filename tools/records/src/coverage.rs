@@ -46,13 +46,15 @@ impl Coverage {
         self.names.push(&XxHash3_128::oneshot(name).to_le_bytes(), ABSENT)
     }
 
-    /// Each key that exists now was either found or created during the scan, and creating a key counts as a change.
+    /// Returns a `Shortfall` if the scan missed keys. One missing key is tolerated per write during the scan, because
+    /// that write may have created the key.
     pub(crate) fn finish(
         self,
         client: &mut Client,
         monitor: &mut Monitor,
     ) -> Result<Option<Shortfall>, Error> {
-        // The earlier count matters for a proxy that does not report its changes.
+        // Use the lower of the two counts, so that new keys do not look missing behind a proxy that reports no write
+        // count.
         let counted = count_keys(self.db, client, monitor)?.min(self.keys_before);
         let mut found = 0;
         spill::for_each_name(&[(0, &self.names)], &mut |_, records| {
@@ -68,7 +70,7 @@ impl Coverage {
     }
 }
 
-/// Returns 0 if the node does not report the number.
+/// Returns the number of keys in `db`, or 0 if the node does not report it.
 fn count_keys(db: u64, client: &mut Client, monitor: &mut Monitor) -> Result<u64, Error> {
     monitor.refresh(client)?;
     if let Some(keys) = database_field(&monitor.info, db, "keys") {
@@ -91,7 +93,8 @@ fn expiring_keys(info: &Info, db: u64) -> u64 {
     field("expires").saturating_add(field("subexpiry").max(field("keys_with_volatile_items")))
 }
 
-/// SCAN deletes expired keys. But a replica or a paused master only hides them, and still counts them.
+/// Whether the node's key count may include expired keys. On a master, SCAN deletes them, but a replica or a paused
+/// master only hides them.
 fn may_keep_expired_keys(client: &mut Client, info: &Info) -> Result<bool, Error> {
     if !info.is_master() {
         return Ok(true);

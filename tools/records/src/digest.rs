@@ -106,7 +106,7 @@ impl Digest {
             Content::Bytes(piece) => return self.text.get_or_insert_default().write(piece),
             Content::ListElement(element) => (tuple.number(self.elements).element(element).finish(), None),
             Content::Member { name, expires_at_ms } => (tuple.element(name).finish(), expires_at_ms),
-            // Some encodings turn -0 into 0, and so does the addition.
+            // Adding 0.0 normalizes -0 to 0, as some sorted set encodings do.
             Content::ScoredMember { name, score } => {
                 (tuple.element(name).number((score + 0.0).to_bits()).finish(), None)
             }
@@ -155,7 +155,7 @@ impl Digest {
                     .number(pending.delivery_count)
                     .add_to(bookkeeping);
             }
-            // In older formats, a consumer without a name holds the released entries.
+            // Skip the unnamed consumer, which older formats use to hold entries released by XNACK.
             for consumer in group.consumers().filter(|consumer| !consumer.name().is_empty()) {
                 tuple.bytes(b"consumer").bytes(name).bytes(consumer.name()).add_to(bookkeeping);
             }

@@ -1,4 +1,4 @@
-//! Collects the summaries of all keys of a side, and pairs them with those of the other side.
+//! Collects a summary of every key on each side of a diff, and matches the two sides' keys by name.
 
 use crate::coverage::Shortfall;
 use crate::digest::{self, OpenSection};

@@ -10,7 +10,8 @@
 //!  node ─────▶ live ───┴──────────────────────▶ export: an RDB file
 //! ```
 //!
-//! `live` stays within the free memory that `monitor` reports, reads larger values with `pieces`, and counts keys in `coverage`.
+//! `live` keeps its replies within the node's free memory, which `monitor` tracks. `pieces` reads values that are too
+//! large for one DUMP, and `coverage` checks that the scan missed no keys.
 
 #![forbid(unsafe_code)]
 

@@ -1,6 +1,7 @@
 //! Reads a running node's keys with SCAN and DUMP, which even managed services allow.
 //!
-//! It learns the sizes of the keys first, and keeps the replies in flight within the limits of the [`Monitor`].
+//! The reader fetches key sizes first, so that pending replies fit in the node's free memory, as tracked by the
+//! [`Monitor`].
 
 use crate::coverage::{Coverage, Shortfall};
 use crate::monitor::{Monitor, unix_ms};
@@ -16,17 +17,18 @@ use std::ops::Range;
 use std::sync::Arc;
 use survey::Error;
 
-/// The most keys that one SCAN visits.
+/// The maximum COUNT for SCAN.
 const SCAN_COUNT_MAX: usize = 1000;
-/// The first SCAN visits few keys, because the length of their names is unknown.
+/// The COUNT for the first SCAN. It is small because the length of the key names is not yet known.
 const FIRST_SCAN_COUNT: usize = 10;
-/// The most keys in one pipeline of DUMP commands.
+/// The maximum number of keys in one pipeline of DUMP commands.
 const WINDOW_MAX: usize = 512;
 /// The limit on key name bytes per pipeline, so that it can be sent completely even if the node stops reading.
 const NAME_BYTES_MAX: usize = 32 << 10;
 /// The approximate size of a key's replies apart from its value or name.
 const OVERHEAD_BYTES: u64 = 32;
-/// The key with which permissions are tested. It need not exist. In Redis 7.2, `%R~*` does not cover an empty name.
+/// The key used to test permissions. It need not exist, but must not be empty, because `%R~*` does not match an empty
+/// key in Redis 7.2.
 const PROBE_KEY: &str = "balas:probe";
 /// The number of keys with which a node is tested for redirects.
 const REDIRECT_PROBES: usize = 64;
@@ -53,7 +55,7 @@ impl Names {
         self.ends.len()
     }
 
-    /// Returns the numbers of the next names that can be sent in one pipeline.
+    /// Returns the index range of the names, beginning at `start`, that fit in one pipeline.
     fn batch_from(&self, start: usize, max_keys: usize) -> Range<usize> {
         let limit = self.ends[start] + NAME_BYTES_MAX;
         start..self.ends.partition_point(|&end| end <= limit).min(start + max_keys)
@@ -125,7 +127,7 @@ impl ExpiryMethod {
     }
 }
 
-/// Keys that are read together, by their numbers.
+/// The keys to read next, as indexes into `Names`.
 enum Step {
     Pipeline(Range<usize>),
     /// A key that may be too large for one DUMP.
@@ -139,12 +141,12 @@ pub struct KeyReader {
     pub clock_offset_ms: i64,
     /// Whether reads leave the LRU and LFU data of the keys alone.
     pub is_untouching: bool,
-    /// `None` if the user may run little more than DUMP.
+    /// `None` if the node rejects both MEMORY USAGE and TYPE, so that key sizes are unknown.
     size_method: Option<SizeMethod>,
     expiry_method: ExpiryMethod,
     db: u64,
-    /// The number of keys like the last ones that fit into a pipeline. It matters if sizes are unknown or too low, as for
-    /// compressed strings.
+    /// The maximum number of keys in the next pipeline, based on the size of recent replies. This limit applies even if
+    /// key sizes are unknown or underreported, as they are for compressed strings.
     window: usize,
     pub pace: Arc<RateLimiter>,
     monitor: Monitor,
@@ -171,12 +173,13 @@ impl KeyReader {
         }
         let mut refusal = |command: &[&str]| match client.request(command) {
             Err(error) if error.cause.is_unavailable() => Ok(true),
-            // Another node of a cluster has that key.
+            // The command is allowed, but this cluster node does not serve the probe key.
             Err(error) if ["MOVED", "ASK", "CLUSTERDOWN"].contains(&error.cause.code()) => Ok(false),
             reply => reply.map(|_| false),
         };
         let is_untouching = !refusal(&["CLIENT", "NO-TOUCH", "ON"])?;
-        // If both are refused, the user probably may not read this key.
+        // Fall back to PTTL if PEXPIRETIME is rejected. If PTTL is rejected too, the cause is probably the probe key's
+        // ACL, so keep PEXPIRETIME unless the server is too old for it.
         let uses_pttl = refusal(&["PEXPIRETIME", PROBE_KEY])?
             && (is_before_redis_7(&info) || !refusal(&["PTTL", PROBE_KEY])?);
         let expiry_method = if !uses_pttl {
@@ -289,12 +292,13 @@ impl KeyReader {
         }
     }
 
-    /// Compares the number of keys that the last scan has found with the node's own count. Requires: they were read.
+    /// Compares the number of keys found by the last scan with the node's own count. Requires: the keys' values have
+    /// been read.
     pub(crate) fn finish_scan(&mut self) -> Result<Option<Shortfall>, Error> {
         self.coverage.take().map_or(Ok(None), |coverage| coverage.finish(&mut self.client, &mut self.monitor))
     }
 
-    /// Returns the next cursor.
+    /// Reads a SCAN reply into `names`, and returns the next cursor.
     fn receive_names(&mut self, names: &mut Names) -> Result<Vec<u8>, ClientError> {
         let connection = self.client.connection();
         connection.flush()?;
@@ -308,7 +312,7 @@ impl KeyReader {
         Ok(cursor)
     }
 
-    /// Reads keys of the selected database, in the order of their names.
+    /// Reads keys from the selected database, in the order in which `names` lists them.
     pub(crate) fn read(&mut self, names: &Names, visit: Visitor<'_>) -> Result<(), Error> {
         let sizes = self.sizes(names)?;
         let mut absent = Vec::new();
@@ -331,7 +335,7 @@ impl KeyReader {
         }
     }
 
-    /// Like [`KeyReader::read`], and returns the position at which each key was read.
+    /// Like [`KeyReader::read`], but also returns the replication position at which each key was read.
     pub(crate) fn read_with_positions(
         &mut self,
         names: &Names,
@@ -376,7 +380,7 @@ impl KeyReader {
             let numbers = names.batch_from(sizes.len(), max_keys);
             for name in numbers.clone().map(|at| names.get(at)) {
                 if method == SizeMethod::MemoryUsage {
-                    // A sample would cover only the first elements.
+                    // Use SAMPLES 0 for an exact size. By default, only the first few elements are measured.
                     self.client.connection().queue(&[b"MEMORY", &b"USAGE"[..], name, b"SAMPLES", b"0"]);
                 } else {
                     self.client.connection().queue(&[b"STRLEN", name]);
@@ -436,9 +440,9 @@ impl KeyReader {
         self.receive_pipeline(numbers, sent_ms, visit)
     }
 
-    /// Returns the current time by the node's clock.
+    /// Queues the TTL and DUMP commands for the given keys. Returns the current time on the node's clock.
     fn queue_pipeline(&mut self, names: &Names, numbers: Range<usize>) -> i64 {
-        // Without TIME, no slow DUMP may precede a PTTL.
+        // Without TIME, each PTTL is added to the send time. Send them all first, so that a slow DUMP cannot skew them.
         let ttls_come_first = self.expiry_method == ExpiryMethod::LocalClock;
         if ttls_come_first {
             numbers.clone().for_each(|at| self.queue_expiry(names.get(at)));
@@ -488,7 +492,7 @@ impl KeyReader {
         self.client.connection().queue(&[self.expiry_method.command().as_bytes(), name]);
     }
 
-    /// Returns the reply that PEXPIRETIME has, or would have.
+    /// Reads a key's expiration time, converting a PTTL reply to the equivalent PEXPIRETIME reply.
     fn receive_expiry(&mut self, sent_ms: i64) -> Result<ReplyHeader, Error> {
         let base_ms = match self.expiry_method {
             ExpiryMethod::Absolute => 0,

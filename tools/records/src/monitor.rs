@@ -1,4 +1,4 @@
-//! Follows a node's INFO while it is read: its free memory, its evictions and its writes.
+//! Polls a node's INFO during a scan, to track its free memory, evictions and writes.
 //!
 //! Unsent replies count toward `maxmemory`, so a reply that exceeds the free memory evicts keys or makes writes fail.
 
@@ -13,10 +13,11 @@ const PIPELINE_BYTES_MIN: u64 = 16 << 10;
 const PIPELINE_BYTES_MAX: u64 = 1 << 20;
 /// Redis sends a reply of this size with one write, so splitting the value would gain little.
 const DUMP_BYTES_MIN: u64 = 64 << 10;
-/// A value of this size that cannot be split is read even from a full cache, as an application would read it.
+/// An unsplittable value up to this size is read even if the node has no free memory, because applications would read
+/// it too.
 const INDIVISIBLE_BYTES_MIN: u64 = 1 << 20;
 
-/// Returns the local time.
+/// Returns the current Unix time on this machine.
 pub(crate) fn unix_ms() -> i64 {
     survey::clock::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }
@@ -102,7 +103,7 @@ impl Monitor {
         (self.free_bytes() / 2).max(INDIVISIBLE_BYTES_MIN)
     }
 
-    /// Whether any keys can be read together, even if their sizes are unknown.
+    /// Whether the whole dataset fits in half of the free memory, so that keys of unknown size can be read safely.
     pub(crate) fn has_room_for_dataset(&self) -> bool {
         self.info.counted_bytes() <= self.free_bytes() / 2
     }

@@ -44,7 +44,8 @@ pub enum Record<'k> {
 }
 
 impl Record<'_> {
-    /// Exchanges the numbers of two databases, so that a selection of the second one gets the keys of the first.
+    /// Applies `--map-db` by swapping the two database numbers, so that selecting `to` yields the keys saved in `from`.
+    /// Returns `None` if the record must be dropped.
     pub fn mapped(mut self, map: Option<DatabaseMap>) -> Option<Self> {
         let Some(DatabaseMap { from, to }) = map.filter(|map| map.from != map.to) else { return Some(self) };
         match &mut self {

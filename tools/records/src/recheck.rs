@@ -1,8 +1,8 @@
 //! Decides without IO whether a key that seems to differ was only read at different times.
 //!
-//! The key is read again and again. If one side replicates the other, two readings are comparable if they have the same
-//! replication offset, or if the key has stayed the same from before the other side's offset until after it. Otherwise, the
-//! latest readings are compared.
+//! The key is read repeatedly on both sides of the diff. If one side replicates the other, two reads are comparable if
+//! they have the same replication offset, or if one side's value was unchanged over a range of offsets that includes
+//! the other's. Without replication, the latest reads are compared.
 
 use crate::live::Position;
 use crate::summary::Summary;
@@ -78,7 +78,7 @@ pub struct SuspectKey {
 }
 
 impl SuspectKey {
-    /// `scanned` has the key as the scan of each side has found it.
+    /// Creates a key to recheck. `scanned` holds its summary from each side's initial scan.
     pub fn new(db: u64, key: Vec<u8>, scanned: [Option<Summary>; 2], is_file: [bool; 2]) -> SuspectKey {
         let (first, last) = Default::default();
         let span = |side: usize| Span {

@@ -6,7 +6,7 @@ use protocol::InvalidReply;
 use protocol::number::parse_i64;
 use std::io::{self, Read};
 
-/// A longer payload is passed on while it arrives.
+/// Payloads up to this size are buffered. Larger ones are streamed to the caller.
 const SMALL_BYTES_MAX: u64 = 64 << 10;
 const LINE_BYTES_MAX: usize = 64 << 10;
 
@@ -26,7 +26,8 @@ pub(crate) enum Dump<'d> {
 }
 
 impl Dump<'_> {
-    /// The text of the reply is left out, because it can contain the name of the key.
+    /// Creates an `Unreadable` dump for an error reply. The reply's text is omitted, because it can contain the key
+    /// name.
     pub(crate) fn refused(error: &ClientError) -> Self {
         Dump::Unreadable(match error.code() {
             "NOPERM" => {
@@ -135,7 +136,7 @@ pub(crate) fn unexpected() -> ClientError {
     ClientError::Protocol(InvalidReply::Line)
 }
 
-/// Waits for the next bytes, and leaves them in the buffer.
+/// Waits until `len` bytes are buffered, and returns them without consuming them.
 fn buffered(connection: &mut Connection, len: usize) -> Result<&[u8], ClientError> {
     while connection.received().len() < len {
         connection.read()?;

@@ -42,7 +42,7 @@ pub(crate) fn put_number(out: &mut Vec<u8>, mut number: u64) {
     out.push(number as u8);
 }
 
-/// Requires: the bytes begin with the result of [`put_number`].
+/// Decodes and consumes a varint. Requires: `bytes` starts with the output of [`put_number`].
 pub(crate) fn take_number(bytes: &mut &[u8]) -> u64 {
     let len = bytes.iter().position(|&byte| byte < 0x80).expect("a number has an end") + 1;
     let digits = bytes.split_off(..len).expect("the end was found");
@@ -65,7 +65,7 @@ impl Spill {
             put_number(recent, part.len() as u64);
             recent.extend_from_slice(part);
         }
-        // The next record probably does not fit.
+        // Write the buffer to the file if another record of similar size might not fit.
         if recent.len() + 2 * (name.len() + data.len()) + 4 > CHUNK_BYTES {
             let file = match &mut self.file {
                 Some(file) => file,
@@ -101,7 +101,8 @@ impl Spill {
 /// A callback that receives a name and its records' data, each paired with the tag of its spill.
 type Visitor<'v> = &'v mut dyn FnMut(&[u8], &[(usize, &[u8])]) -> Result<(), Error>;
 
-/// Calls `visit` once for each name in the spills, which come with tags.
+/// Calls `visit` once for each distinct name. Each spill is paired with a caller-chosen tag, which is passed along with
+/// its records.
 pub(crate) fn for_each_name(spills: &[(usize, &Spill)], visit: Visitor<'_>) -> Result<(), Error> {
     group(spills, LOADED_BYTES, visit)
 }
@@ -132,7 +133,7 @@ fn group(spills: &[(usize, &Spill)], loaded_bytes: u64, visit: Visitor<'_>) -> R
     Ok(())
 }
 
-/// `index` has the hash, the offset and the tag of each record.
+/// Groups the `loaded` records by name, and visits each group. `index` holds each record's name hash, offset and tag.
 fn visit_sorted(loaded: &[u8], index: &mut [(u64, usize, usize)], visit: Visitor<'_>) -> Result<(), Error> {
     index.sort_unstable_by_key(|entry| entry.0);
     let mut records = Vec::new();

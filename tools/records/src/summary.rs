@@ -32,12 +32,12 @@ pub(crate) struct Details {
     pub text: String,
     /// The hash of a stream's consumer groups and their pending entries.
     pub groups: u128,
-    /// The number of entries ever added to a stream, and its greatest deleted ID. A Redis 6 master lacks both.
+    /// A hash of a stream's `entries-added` count and greatest deleted ID. Redis 6 tracks neither.
     pub counters: u128,
-    /// The state of consumer groups that Redis and Valkey do not log or replicate exactly: idle consumers, and the numbers of
-    /// reads and deliveries.
+    /// A hash of the consumer group state that Redis and Valkey do not persist or replicate exactly: idle consumers,
+    /// and read and delivery counts.
     pub bookkeeping: u128,
-    /// The fields that expire, sorted by their hashes.
+    /// The hash and expiration time of each field that has a TTL, sorted by hash.
     pub timed: Vec<(u128, i64)>,
     /// Whether all fields expire, so that the key disappears with the last one.
     pub are_all_timed: bool,

@@ -5,7 +5,7 @@ use crate::summary::{Kind, Summary};
 /// How a key differs. Only the first of these that applies is reported.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Difference {
-    /// Only the side with this number has the key.
+    /// The key exists only on this side: 0 for A, or 1 for B.
     OnlyIn(usize),
     Type,
     Value,
@@ -61,7 +61,8 @@ impl CompareRules {
                 return Verdict::Unknown(format!("on {name}, {}", summary.details.text));
             }
         }
-        // The clocks can disagree on whether equal keys have expired.
+        // Compare before applying expiration, because the two clocks may disagree on whether identical keys have
+        // expired.
         if let [Some(a), Some(b)] = sides
             && let verdict @ (Verdict::Equal | Verdict::NearTtl | Verdict::UnreplicatedCounters) =
                 self.compare_present(a, b)

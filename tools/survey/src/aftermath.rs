@@ -18,7 +18,8 @@ fn texts() -> MutexGuard<'static, InterruptMessages> {
     TEXTS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Declares that the command changes something. `after_approval` applies as soon as a plan is approved.
+/// Registers the interrupt message for a command that makes changes. It is "Nothing has changed." until the plan is
+/// approved, and `after_approval` from then on.
 pub fn declare(after_approval: &'static str) {
     *texts() = InterruptMessages {
         current: Some("Nothing has changed.".to_owned()),

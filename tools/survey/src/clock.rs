@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 /// The time between two checks of a condition.
 pub const POLL_MS: u64 = 25;
 
-/// Returns the current time, for certificates.
+/// Returns the current wall-clock time.
 pub fn now() -> SystemTime {
     SystemTime::now()
 }

@@ -113,7 +113,7 @@ fn node_ids(shard: &Value) -> Vec<String> {
     nodes.iter().filter_map(|node| Some(printable(field(node, "id")?.bytes()?))).collect()
 }
 
-/// In a cluster with nodes of Redis 7.0, CLUSTER SHARDS can crash releases of Redis 7.2.
+/// Whether the node may be Redis 7.2, which can crash on CLUSTER SHARDS if the cluster also has Redis 7.0 nodes.
 fn may_crash_on_shards(info: &Info) -> bool {
     let is_redis = ["balas_version", "valkey_version"].into_iter().all(|name| info.text(name).is_empty());
     let version = info.text("redis_version");

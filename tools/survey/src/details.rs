@@ -31,7 +31,8 @@ pub struct DetailTable<Row> {
 pub struct CommandRow {
     /// Such as `get` or `client|list`.
     pub name: String,
-    /// It is one of the [`MONITORING_COMMANDS`](crate::MONITORING_COMMANDS), whoever has sent it.
+    /// Whether this is one of the [`MONITORING_COMMANDS`](crate::MONITORING_COMMANDS), regardless of which client sent
+    /// it.
     pub is_monitoring: bool,
     /// The number of calls since the nodes started.
     pub calls: u64,
@@ -51,7 +52,7 @@ pub struct ClientRow {
     pub id: u64,
     pub address: String,
     pub name: String,
-    /// It belongs to `balas top`, a dashboard or a Sentinel.
+    /// Whether the connection belongs to `balas top`, a dashboard or a Sentinel.
     pub is_monitoring: bool,
     pub user: String,
     pub library: String,
@@ -60,7 +61,7 @@ pub struct ClientRow {
     pub age_s: u64,
     pub idle_s: u64,
     pub memory_bytes: u64,
-    /// The replies that the client has not read.
+    /// The size of the client's output buffer.
     pub output_bytes: u64,
 }
 
@@ -77,7 +78,8 @@ pub struct SlowRow {
     pub client_name: String,
 }
 
-/// The rates are `None` if the node does not count them, and in the first poll that asks for them.
+/// One slot's statistics. The rates are `None` if the node does not track them, and in the first poll that requests
+/// them.
 #[derive(Clone, Default, Debug, Serialize)]
 pub struct SlotRow {
     /// The address of the node.

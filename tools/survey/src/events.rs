@@ -1,4 +1,4 @@
-//! Detects failovers, restarts and outages by comparing consecutive overviews. Events from before the survey are
+//! Detects failovers, restarts and outages by comparing consecutive poll results. Events from before the first poll are
 //! derived from each node's start time and last failover, and from how long the cluster has been unable to reach a
 //! node.
 

@@ -1,4 +1,4 @@
-//! Turns a layout and the samples of its nodes into states, figures and problems.
+//! Derives node states, metrics and problems from the deployment's layout and each node's latest replies.
 
 use super::in_sync::{InSync, InSyncStatus};
 use super::layout::sentinel::SentinelGroup;
@@ -54,7 +54,8 @@ fn mark_members(nodes: &mut [Node]) {
     if master.status == InSyncStatus::Off {
         return;
     }
-    // Outside a cluster, the master can know a replica under another address.
+    // Mark unlisted replicas as outside only if every listed ID was matched. Outside a cluster, the master may list a
+    // replica under a different address.
     let knows_all = master.set.iter().all(|id| replicas.iter().any(|replica| replica.id == *id));
     for replica in replicas {
         let is_listed = master.set.contains(&replica.id);

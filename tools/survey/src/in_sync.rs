@@ -1,4 +1,5 @@
-//! What a node says about synchronous replication, in INFO replication.
+//! Parses a node's synchronous replication state from INFO replication. The *in-sync set* consists of the replicas that
+//! must acknowledge a write before the client gets its reply.
 
 use client::{Info, printable};
 use serde::Serialize;
@@ -14,9 +15,9 @@ pub struct InSync {
     pub set: Vec<String>,
     /// Why acknowledged writes can be lost, or why the shard waits.
     pub warning: Option<String>,
-    /// Written, but not acknowledged by all members.
+    /// The bytes of the replication stream that not all in-sync replicas have acknowledged.
     pub uncommitted_bytes: u64,
-    /// The clients whose replies wait.
+    /// The number of clients whose replies are waiting for those acknowledgments.
     pub uncommitted_clients: u64,
 }
 

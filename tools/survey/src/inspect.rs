@@ -1,4 +1,4 @@
-//! Reads the clients, the slow log, and the hot slots and keys of one node. The rows lack the address of the node.
+//! Reads one node's clients, slow log, hot slots and hot keys. The caller fills in each row's node address.
 
 use super::details::{ClientRow, DetailTable, KeyRow, Request, SlotRow, SlowRow};
 use super::link::{CLIENT_NAME, Link, Refusal, count, field, pairs};
@@ -38,7 +38,7 @@ pub struct NodeDetails {
     pub hot_keys: Option<DetailTable<KeyRow>>,
 }
 
-/// The keys, and the CPU time and the bytes in and out, of each slot.
+/// Maps each slot to its key count and three counters: CPU time, bytes in and bytes out.
 type SlotCounters = BTreeMap<u16, (u64, [Option<u64>; 3])>;
 
 #[derive(Default)]
@@ -164,7 +164,7 @@ fn text(bytes: &[u8]) -> String {
     }
 }
 
-/// Parses CLIENT LIST, without the connection of the survey.
+/// Parses CLIENT LIST, omitting our own connection.
 fn clients(list: &str, own_id: Option<u64>) -> DetailTable<ClientRow> {
     let number = |line, name| attribute(line, ' ', name).and_then(|n| n.parse::<u64>().ok()).unwrap_or(0);
     let mut lines: Vec<&str> = list.lines().filter(|line| Some(number(line, "id")) != own_id).collect();

@@ -1,4 +1,4 @@
-//! The connection of a survey to one node.
+//! The connection used to poll one node.
 
 use crate::clock::Stopwatch;
 use client::{Address, Auth, Client, ClientError, Info, ReplyLimit, Value, printable};
@@ -10,7 +10,7 @@ use std::time::Duration;
 /// The name of the connection in CLIENT LIST. Balas counts such connections as `monitoring_clients` in INFO.
 pub(crate) const CLIENT_NAME: &str = "balas-survey";
 
-/// Enough for CLIENT LIST with the most clients that a survey lists.
+/// The reply limits, large enough for the longest CLIENT LIST that is ever requested.
 pub const REPLY_LIMIT: ReplyLimit = ReplyLimit { bytes: 16 << 20, time: Duration::from_secs(15) };
 
 /// The delay before retrying after NOPERM or WRONGPASS, which nodes count and log.
@@ -170,7 +170,8 @@ impl Link {
     /// Like [`Link::call`], for a command that the node may lack or the user may not run. After such a refusal, the
     /// command is not sent for a while.
     ///
-    /// Requires: the link is connected. An error of the login would count as a refusal of this command.
+    /// Requires: the link is connected. Otherwise, an authentication error would be cached as a rejection of this
+    /// command.
     pub fn optional(&mut self, args: &[&str]) -> OptionalReply<Value> {
         let line = args.join(" ");
         let now_ms = self.now_ms();

@@ -114,8 +114,8 @@ pub fn warnings(view: &View) -> Vec<String> {
     warnings
 }
 
-/// Describes the masters that no replica on another machine would replace. Another rule names single masters without a
-/// replica.
+/// Describes the masters that no replica on another machine could replace. Individual masters without any replica are
+/// reported by `rules::outages` instead.
 fn without_successor(view: &View, shards: &[Shard<'_>]) -> Vec<String> {
     let mut warnings = Vec::new();
     if !shards.is_empty() && view.members().all(Node::is_master) {

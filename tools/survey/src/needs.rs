@@ -49,7 +49,7 @@ impl RequiredCommand {
 /// Why a node would refuse a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RejectionReason {
-    /// This user of the Sentinels lacks the permission.
+    /// The ACL user that the Sentinels connect as, named here, lacks permission.
     Denied(String),
     Removed,
     /// The node does not know the name, but may have the command under another one.

@@ -1,4 +1,4 @@
-//! Surveys that ask each node once, with the user's timeouts, and wait for all answers.
+//! One-shot polling: queries each node once, with the user's timeouts, and waits for all replies.
 
 use super::layout::sentinel::{SentinelGroup, no_sentinel};
 use super::probe::{Sample, Scope};
@@ -19,7 +19,7 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 impl Survey {
-    /// Fails if the first node does not answer.
+    /// Polls all nodes in `scope` once. Fails if the seed does not reply.
     fn take(seed: &Address, logins: Logins, scope: Scope) -> Result<Survey, Error> {
         let mut survey = Survey::with_scope(seed.clone(), logins, scope);
         survey.ask_all(&Request::default(), TIMEOUT);
@@ -61,7 +61,7 @@ impl Survey {
         Ok((survey.layout.sentinel_group.ok_or_else(|| no_sentinel(seed))?, warnings))
     }
 
-    /// Requires: `scope` is `Sentinels` or `FirstSentinel`.
+    /// Polls a Sentinel group. Requires: `scope` is `Sentinels` or `FirstSentinel`.
     pub fn of_sentinels(seed: &Address, logins: &Logins, scope: Scope) -> Result<SentinelGroup, Error> {
         Survey::take(seed, logins.clone(), scope)?.layout.sentinel_group.ok_or_else(|| no_sentinel(seed))
     }
@@ -78,7 +78,7 @@ impl Survey {
         if survey.needs_rates() { survey.again() } else { Ok(survey) }
     }
 
-    /// Requires: `scope` is `Cluster` or `Slots`.
+    /// Polls a cluster. Requires: `scope` is `Cluster` or `Slots`.
     pub fn of_cluster(seed: &Address, auth: &Auth, scope: Scope) -> Result<Survey, Error> {
         let survey = Survey::take(seed, Logins::same(auth), scope)?;
         survey.view_at(seed)?;

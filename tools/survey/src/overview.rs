@@ -1,4 +1,5 @@
-//! The result of a poll. Texts from nodes have no control characters, but are not escaped for HTML.
+//! The result of one poll by a `Survey`, which discovers and queries a deployment's nodes. Strings from nodes have no
+//! control characters, but are not escaped for HTML.
 
 use super::details::{ClientRow, CommandRow, DetailTable, KeyRow, SlotRow, SlowRow};
 use super::in_sync::InSync;
@@ -95,7 +96,7 @@ pub struct Node {
     pub target: Option<Address>,
     pub role: Role,
     pub state: State,
-    /// Why the state is not `Up`, or why there are no figures.
+    /// Why the state is not `Up`, or why there are no metrics.
     pub reason: Option<String>,
     /// The node has never answered the survey, but its cluster sees no failure. It may be behind NAT.
     pub is_up_for_others: bool,
@@ -202,7 +203,8 @@ pub struct Metrics {
     pub cpu: Option<f64>,
     /// The bytes of the replication stream that a replica has not applied.
     pub lag_bytes: Option<u64>,
-    /// The most bytes that a replica of this node has not acknowledged. Replicas acknowledge at least once a second.
+    /// The largest number of unacknowledged bytes among this node's replicas. Replicas acknowledge at least once a
+    /// second.
     pub replica_lag_bytes: Option<u64>,
     /// The 99th percentile of command execution time. Nodes measure it in power-of-two buckets.
     pub p99_us: Option<u64>,
@@ -313,7 +315,7 @@ pub enum Severity {
     Critical,
     /// Clients are served, but something needs attention.
     Warning,
-    /// A setting that may be intended, or the reason why a figure is missing.
+    /// A setting that may be intentional, or the reason why a metric is missing.
     Note,
 }
 

@@ -1,4 +1,4 @@
-//! The thread pool that queries nodes.
+//! The thread pool on which each `Survey` (a poller for one deployment) queries its nodes.
 //!
 //! All surveys in a process share the threads, which never exit. The thread limit therefore holds for any number of
 //! dashboard users, and the server's allocator, which keeps a counter for every thread that has ever run, does not

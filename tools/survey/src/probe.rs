@@ -1,4 +1,4 @@
-//! Asks one node for everything that a poll needs.
+//! Queries one node on behalf of a `Survey`, which polls all nodes of a deployment.
 
 use super::cluster_view::ClusterView;
 use super::details::Request;
@@ -68,12 +68,12 @@ pub struct Sample {
     /// The running atomic migrations, if the user may ask for them.
     pub migrations: Vec<Entry>,
     pub sentinel: Option<SentinelAnswer>,
-    /// The settings that rules need, if the user may read them. A live survey reads none.
+    /// The settings needed for problem detection, if the user may read them. Empty for `Scope::Live`.
     pub config: BTreeMap<&'static str, String>,
     pub setup: Arc<NodeSetup>,
     /// Whether a server accepts the commands of a failover. Only [`Scope::Sentinels`] asks for it.
     pub needs: CommandCheck,
-    /// Why a node has sent only CLUSTER NODES for [`Scope::Cluster`].
+    /// For [`Scope::Cluster`], the error from CLUSTER INFO or INFO if only CLUSTER NODES succeeded.
     pub error: Option<ClientError>,
     /// Remarks about the node, such as why metrics or nodes are missing.
     pub notes: Vec<String>,
@@ -105,7 +105,7 @@ struct CachedSetup {
     setup: Arc<NodeSetup>,
     /// Why it is incomplete.
     note: Option<String>,
-    /// The number of the period in which it was read.
+    /// The index of the `SETUP_PERIOD_MS` interval in which the configuration was read.
     period: u64,
 }
 
@@ -142,13 +142,14 @@ impl Probe {
         };
         if let Ok(sample @ Sample { error: None, .. }) = &mut outcome
             && matches!(query.scope, Scope::Live | Scope::Cluster | Scope::Sentinels)
-            // A user who may not even run INFO would only fill the ACL log.
+            // Skip this if even INFO was denied, because further commands would only fill the ACL log.
             && !sample.info.text("run_id").is_empty()
         {
             self.add_setup(sample, query.scope != Scope::Live || query.request.setup);
             sample.notes.extend(preserved_files_note(&sample.info));
         }
-        // Only later polls and operations need the connection. A busy node does not accept a new login.
+        // Keep the connection only if later polls or operations will use it. Keep it after BUSY too, because a busy
+        // node would not accept a new login.
         let is_needed = matches!(query.scope, Scope::Live | Scope::Slots);
         if !is_needed || outcome.as_ref().is_err_and(|error| error.code() != "BUSY") {
             self.link.close();
@@ -371,7 +372,8 @@ impl Probe {
         Ok(Ok(view))
     }
 
-    /// Parses CLUSTER NODES, and asks for what the rules need besides. Returns `None` if the reply is invalid.
+    /// Parses CLUSTER NODES, and fetches the bus links, endpoints and shards needed for problem detection. Returns
+    /// `None` if the reply is invalid.
     fn complete_view(
         &mut self,
         nodes: &Value,
@@ -433,7 +435,7 @@ fn fingerprint(sample: &Sample) -> String {
     own.into_iter().chain(cluster).collect::<Vec<_>>().join(" ")
 }
 
-/// Describes the sets of data files that a node has preserved, if it has any.
+/// Describes the data files that a node has set aside in `replaced-data-*` directories, if any.
 fn preserved_files_note(info: &Info) -> Option<String> {
     let sets = plural(info.number("preserved_sets").filter(|sets| *sets > 0)?, "set");
     let size = bytes(info.number("preserved_bytes")?);

@@ -1,4 +1,4 @@
-//! Computes recent rates from a node's cumulative counters.
+//! Computes recent rates from a node's cumulative counters, for the `Survey` that polls it.
 
 use super::link::{count, field, pairs};
 use super::overview::Metrics;
@@ -192,7 +192,7 @@ impl History {
 
     pub(crate) fn recent(&self) -> RecentActivity {
         let Some(shortest) = self.interval() else { return RecentActivity::default() };
-        // After a pause of the polls, the oldest counters are not recent.
+        // If polling was interrupted, skip the counters from before the gap.
         let is_recent = |first: &&Counters| first.at_ms + 2 * WINDOW_MS >= shortest.last.at_ms;
         let first = self.0.iter().find(is_recent).filter(|first| first.at_ms < shortest.first.at_ms);
         let window = Interval { first: first.unwrap_or(shortest.first), ..shortest };
@@ -319,7 +319,7 @@ pub(crate) fn hit_rate(hits: f64, misses: f64) -> Option<f64> {
 }
 
 fn application_clients(info: &Info) -> Option<u64> {
-    // If the node does not report them, only the survey's own connection is known.
+    // If the node does not report its monitoring clients, subtract only our own connection.
     let monitoring = info.number("monitoring_clients").unwrap_or(1);
     Some(info.number("connected_clients")?.saturating_sub(monitoring).saturating_sub(info.is_linked().into()))
 }

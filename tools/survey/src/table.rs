@@ -73,8 +73,7 @@ pub fn bytes(n: u64) -> String {
     format!("{scaled:.1} {}", UNITS[unit])
 }
 
-/// Returns how many bytes of the replication stream a replica has not applied yet. `master` is the INFO of its
-/// master, if that is known.
+/// Formats a replica's lag as a size, or as `link down`. `master` is its master's INFO, if known.
 pub fn lag(replica: &Info, master: Option<&Info>) -> String {
     if !replica.is_linked() {
         return "link down".to_owned();

@@ -1,4 +1,4 @@
-//! What a survey knows about one address.
+//! The polling state of one address: its connection, latest reply and latest failure.
 
 use super::link::WaitTimer;
 use super::overview::State;
@@ -101,7 +101,7 @@ impl Target {
         let Failure::Error(error) = self.failure.as_ref()? else { return Some((State::NoAnswer, silence())) };
         Some(match error {
             ClientError::NoAnswer { .. } => (State::NoAnswer, silence()),
-            // A paused node with TLS.
+            // A paused node accepts the connection, but never completes the TLS handshake.
             ClientError::NoHandshake { .. } if self.last.is_some() => (State::NoAnswer, silence()),
             ClientError::Unreachable(cause) if cause.kind() == ErrorKind::ConnectionRefused => {
                 (State::Down, "connection refused".to_owned())

@@ -8,7 +8,7 @@ use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use std::collections::VecDeque;
 use survey::{Overview, Request, Totals};
 
-/// The number of polls in the trend of a node.
+/// The number of polls shown in a node's TREND sparkline.
 const TREND_POLLS: usize = 10;
 
 /// The number of polls that the charts of the totals can show.
@@ -26,7 +26,7 @@ pub(crate) enum Action {
 /// A window above the table. Any key closes it.
 pub(crate) enum Popup {
     Help,
-    /// The titles and the texts of a row.
+    /// The details of one row, as (column title, value) pairs.
     Row(Vec<(&'static str, String)>),
 }
 
@@ -65,7 +65,7 @@ pub(crate) struct App {
     pub viewport: Viewport,
     pub popup: Option<Popup>,
     pub is_frozen: bool,
-    /// The totals of the last polls.
+    /// The totals from recent polls, oldest first.
     pub totals: VecDeque<Totals>,
     trends: Trends,
     sorts: [Option<Sort>; VIEWS.len()],

@@ -71,7 +71,7 @@ pub(crate) fn visible(text: &str) -> String {
     out
 }
 
-/// Returns the columns that a text takes in a terminal.
+/// Returns the display width of `text` in terminal columns.
 pub(crate) fn width(text: &str) -> usize {
     Span::raw(text).width()
 }
@@ -86,7 +86,7 @@ fn split_at_width(text: &str, columns: usize) -> (&str, &str) {
     text.split_at(text.char_indices().find(|(_, c)| overflows(*c)).map_or(text.len(), |(at, _)| at))
 }
 
-/// Returns the text if it fits, or else its beginning and `…`.
+/// Truncates `text` to `columns`, ending it with `…` if anything was removed.
 pub(crate) fn cut(text: &str, columns: usize) -> String {
     match columns {
         _ if width(text) <= columns => text.to_owned(),
@@ -95,7 +95,7 @@ pub(crate) fn cut(text: &str, columns: usize) -> String {
     }
 }
 
-/// Breaks a text into lines, at spaces where possible.
+/// Wraps `text` into lines, breaking at spaces where possible.
 pub(crate) fn wrap(mut text: &str, columns: usize) -> Vec<String> {
     let mut lines = Vec::new();
     loop {
@@ -112,7 +112,7 @@ pub(crate) fn wrap(mut text: &str, columns: usize) -> Vec<String> {
     }
 }
 
-/// Draws values as bars. The highest one is a full bar.
+/// Draws a sparkline, scaled to the highest value. Missing values are blank.
 pub(crate) fn bars(values: impl Iterator<Item = Option<f64>> + Clone) -> String {
     const BARS: [char; 7] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇'];
     // Use a minimum scale, so that an idle node's few commands do not look like load.

@@ -1,4 +1,4 @@
-//! The loop that draws the screen after each poll, key and signal.
+//! The event loop, which redraws the screen after each poll, key press and signal.
 
 use crate::app::{Action, App};
 use crate::screen;
@@ -64,7 +64,7 @@ fn react(app: &mut App, event: Event, polls: &Sender<Poll>) -> Option<Action> {
     let before = app.request();
     let action = app.press(key);
     if app.request() != before {
-        // The poller ends only with the process.
+        // The poller runs until the process exits, so this send cannot fail.
         let _ = polls.send(Poll::With(app.request()));
     }
     action

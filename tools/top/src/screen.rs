@@ -165,7 +165,7 @@ fn problems(overview: &Overview, width: usize, most: usize) -> Vec<Line<'static>
     let (notes, serious): (Vec<_>, Vec<_>) =
         overview.problems.iter().partition(|problem| problem.severity == Severity::Note);
     let shown = if serious.len() > most { (most - 1).max(1) } else { serious.len() };
-    // The most severe problems get the lines that are left.
+    // Use any spare lines to wrap long messages, starting with the most severe problem.
     let mut lines = Vec::new();
     let mut spare = most.saturating_sub(serious.len());
     for problem in &serious[..shown] {

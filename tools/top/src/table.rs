@@ -1,4 +1,4 @@
-//! A table that is sorted by any column, and fits any width.
+//! A sortable table that adapts to the terminal width.
 
 use crate::format;
 use ratatui::style::{Style, Stylize};
@@ -51,9 +51,9 @@ impl Column {
 
 #[derive(Clone, Default)]
 pub(crate) struct Cell {
-    /// Safe for a terminal.
+    /// The display text, with control characters escaped.
     pub text: String,
-    /// The value by which a figure is sorted.
+    /// The numeric sort key.
     value: Option<f64>,
     style: Style,
 }
@@ -111,7 +111,7 @@ pub(crate) struct Sort {
 pub(crate) struct Table {
     pub columns: Vec<Column>,
     pub rows: Vec<Row>,
-    /// Sentences about what is missing.
+    /// Messages shown above the table, such as why data is missing.
     pub notes: Vec<String>,
     pub sort: Option<Sort>,
 }

@@ -19,7 +19,7 @@ impl Terminal {
         std::panic::set_hook(Box::new(move |panic| {
             restore();
             default_hook(panic);
-            // The other threads would continue to draw.
+            // Exit, or the other threads would keep drawing.
             std::process::exit(101);
         }));
         let inner = ManuallyDrop::new(ratatui::Terminal::new(CrosstermBackend::new(io::stdout()))?);

@@ -1,9 +1,13 @@
 //! The master's side of a synchronous shard: proposes in-sync sets, and determines which replicas the server waits for
 //! and how long it may serve.
 //!
-//! Replicas send *echoes*, and the master responds with timestamped *beats*. A restarted master is *in doubt* until it
-//! knows that it is *intact*, meaning that it has all acknowledged writes. The replicas that can settle this are its
-//! *witnesses*.
+//! The *in-sync set* lists the nodes that may be elected, called its *members*. A set takes effect once a quorum of
+//! *voters* (masters with slots) has stored it. The *roster* tracks the members, and the replicas that are joining or
+//! leaving the set.
+//!
+//! Replicas send periodic *echo* messages, and the master responds with timestamped *beats*. A node is *intact* if it
+//! has every acknowledged write. A restarted master is *in doubt* until it has compared its data with the replicas on
+//! its roster, its *witnesses*.
 //!
 //! ```text
 //!  start ─▶ in doubt ─ a member accepts its data ─▶ proposing ─ a quorum has stored the set ─▶ serving
@@ -20,8 +24,8 @@ use crate::machine::{Cx, LinkId, LogLevel, Machine, log, notice};
 use crate::roster::{ReplicaRoster, ReviewRound, RosterChange, RosterReplica};
 use crate::wire::{Extension, Heartbeat, ShortMessage};
 
-/// The duration of a member's lease, measured from the beat that it echoed. It is shorter than the member's promise, to
-/// allow for clock drift.
+/// The duration of the lease that a member's echo grants this master, measured from the echoed beat. To allow for clock
+/// drift, it is shorter than the time that the member waits before running for election.
 const LEASE_MS: i64 = SILENCE_MS - 100;
 /// The minimum remaining lease for an echo to count as timely. With less, the lease would expire before the next echo.
 const USEFUL_LEASE_MS: i64 = 150;
@@ -118,7 +122,8 @@ impl Machine {
         self.finish_call(cx, start);
     }
 
-    /// Describes a node of this shard for the roster.
+    /// Returns a replica's status as input for the roster review, or `None` if the node is neither awaited nor a
+    /// replica of this master.
     fn peer(&mut self, cx: &Cx<'_>, idx: NodeIdx, acked: &[(NodeId, u64)]) -> Option<RosterReplica<NodeId>> {
         let has_answered = std::mem::take(&mut self.nodes[idx].in_sync.has_answered);
         let node = &self.nodes[idx];
@@ -145,7 +150,7 @@ impl Machine {
     /// Whether the voters went silent at the same time as a replica, which suggests that this master can send but not
     /// receive. If the voters then stored a set without the replica, no node could replace this master.
     fn may_be_unable_to_receive(&self, cx: &Cx<'_>, replica: &Node) -> bool {
-        // Before a promotion, the replica had no reason to send anything.
+        // Count silence only since this node became master, because the replica had no reason to send to it earlier.
         let began_ms = self.in_sync.as_master.as_ref().map_or(0, |master| master.began_unix_ms);
         let since_ms = replica.data_received_ms.max(began_ms) + LATE_MS;
         since_ms < cx.now_ms && self.has_voters_for_sets() && !self.hears_voters_after(since_ms)
@@ -158,7 +163,7 @@ impl Machine {
         self.nodes[idx].in_sync.echo.filter(|echo| runs.all(|run| run == echo.run))
     }
 
-    /// Whether this master has restarted, and a member may have acknowledged writes that it lacks.
+    /// Whether this master has restarted, and may lack acknowledged writes that a member still has.
     pub(crate) fn is_in_doubt(&self) -> bool {
         self.in_sync.as_master.as_ref().is_some_and(|master| !master.has_newest_remaining_data)
             && !self.in_sync.is_intact
@@ -254,7 +259,8 @@ impl Machine {
         }
     }
 
-    /// Whether a replica may begin a manual failover. If so, replies wait for it from now on.
+    /// Returns whether a replica may begin a manual failover. Unless this master is in doubt, it also starts waiting
+    /// for that replica's acknowledgments before replying to clients.
     pub(crate) fn admit_successor(&mut self, replica: NodeIdx) -> bool {
         if self.is_in_doubt() {
             let is_no_better = |idx| match self.says_intact(idx) {

@@ -2,6 +2,9 @@
 //! the master goes silent.
 //!
 //! The master sends a *beat* only in response to an echo, so both sides notice a link that fails in one direction.
+//!
+//! A replica is a *member* if it is in the shard's in-sync set, and *intact* if it has lost no acknowledged write. It
+//! must be both to be elected by the *voters*, the masters with slots.
 
 use super::LATE_MS;
 use crate::id::NodeId;
@@ -12,15 +15,16 @@ use crate::machine::{Cx, DatasetOrigin, LinkId, LogLevel, Machine, MasterLink, l
 use crate::roster::STEP_MAX_MS;
 use crate::wire::{Heartbeat, ShortMessage};
 
-/// The time without a beat after which a member runs for election. Until then, it commits nothing without its old
-/// master.
+/// The time without a beat after which a member runs for election. If the member is promoted sooner, it commits no
+/// write without its old master's acknowledgment until this time has passed.
 pub(crate) const SILENCE_MS: i64 = 850;
 /// After this time without a beat, the members exchange their offsets, and ping the voters.
 const EXCHANGE_AFTER_MS: i64 = 500;
 /// The election delay for each better-ranked member.
 const TURN_MS: i64 = 150;
 
-/// The maximum distance between comparable beats. Their 32-bit timestamps wrap, so the order is lost after 24 days.
+/// The maximum time between two beats for their timestamps to be compared. The 32-bit timestamps wrap, so their order
+/// is lost after 24 days.
 const COMPARABLE_MS: i64 = 20 * 24 * 3_600_000;
 
 /// Tracks the beats that a replica receives from its master. Times are monotonic unless noted.
@@ -72,7 +76,7 @@ impl Machine {
         }
     }
 
-    /// Counts the time since the last beat, and asks for the next one.
+    /// Updates the time since the last beat, and sends an echo to request the next one.
     pub(super) fn watch_master(&mut self, cx: &mut Cx<'_>) {
         let Some(master) = self.me().master.filter(|_| self.my_set().is_some()) else { return };
         let watch = &mut self.in_sync.watch;
@@ -109,8 +113,8 @@ impl Machine {
         }
     }
 
-    /// Whether the master is silent but the voters are not. A replica that cannot receive votes must not run, because
-    /// the voters' pledges would prevent its master from dropping it.
+    /// Whether the master is silent but the voters are not. A replica that cannot receive votes must not run for
+    /// election: once the voters have voted for it, they would not let the master remove it from the in-sync set.
     pub(crate) fn is_only_master_silent(&self) -> bool {
         self.master_silent_ms().is_some() && self.hears_voters_after(self.silence_began_ms())
     }

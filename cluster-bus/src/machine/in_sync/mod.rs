@@ -1,6 +1,10 @@
 //! Synchronous shards: only a node that has all acknowledged writes can be elected. `docs/internals/sync-replication.md`
 //! explains the rules and why they are safe.
 //!
+//! The nodes that may be elected are the *members* of the shard's *in-sync set*, which the *voters* (masters with
+//! slots) store. A node is *intact* if it has lost no acknowledged write. A *pledge* is a voter's record of a vote that
+//! may have elected a new master.
+//!
 //! ```text
 //!  member                     master                         voters
 //!     │──── echo ───────────────▶│──── proposal: a new set ────▶│ saves it, unless it has pledged a vote
@@ -46,13 +50,14 @@ pub(crate) struct InSyncState {
     is_rolled_back: bool,
     /// An intact member has accepted the data with which this master has restarted.
     pub is_confirmed: bool,
-    /// Replicas that the previous process was dropping. The voters may still consider them members.
+    /// Replicas that this node was removing from the in-sync set before it restarted. The voters may still consider
+    /// them members.
     pub were_leaving: Vec<NodeId>,
     /// `None` unless this node is the master of a synchronous shard.
     as_master: Option<MasterState>,
     watch: MasterMonitor,
     rule: Option<CommitRule>,
-    /// When the members' lease expires. `None` if no lease is needed.
+    /// When the first of the leases that the members have granted this master expires. `None` if no lease is needed.
     serves_until_ms: Option<i64>,
     logged_warning: Option<String>,
 }
@@ -73,10 +78,12 @@ impl InSyncState {
 pub(crate) struct PeerState {
     /// The stamp of the newest set from this master that the peer has saved.
     pub stored: Option<SetStamp>,
-    /// The masters that the peer backed in its last confirmation. `vote_backing` is the same for its last vote.
+    /// The masters that the peer recognized as voters when it last confirmed an in-sync set. `vote_backing` is the same
+    /// for its last vote.
     store_backing: Option<RecognizedVoters>,
     pub vote_backing: Option<RecognizedVoters>,
-    /// The epoch of the overdue pledge against this master that the peer's last heartbeat reported, or 0.
+    /// The epoch in which the peer voted to replace this master, if its last heartbeat reported that the candidate
+    /// should have won by now. Otherwise 0.
     pub overdue_epoch: Epoch,
     /// The last proposal sent to the peer, and when it was sent.
     proposed: Option<(SetStamp, i64)>,

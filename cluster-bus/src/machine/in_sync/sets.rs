@@ -146,7 +146,8 @@ impl Machine {
         self.in_sync.sets.values().any(|set| !set.members.is_empty())
     }
 
-    /// Counts the responding `voters` that this node and all the other responders back.
+    /// Counts the nodes in `voters` that are recognized as current voters both by this node and by the other
+    /// responders.
     pub(crate) fn count_backed(
         &self,
         voters: &[NodeIdx],
@@ -169,8 +170,9 @@ impl Machine {
         mine.iter().filter(|idx| is_backed_by_all(idx)).count()
     }
 
-    /// Whether a shard with a smaller ID has a candidate, too. If most shards have one, no quorum of voters is backed until
-    /// some of them withdraw.
+    /// Whether this candidate should withdraw because a shard with a smaller ID is also holding an election. A master
+    /// that may be replaced does not count toward a quorum, so if most shards hold elections, none can finish until
+    /// some candidates withdraw.
     pub(crate) fn yields_to_other_shard(&self) -> bool {
         self.obligations.pledges().iter().any(|pledge| pledge.shard < self.me().shard)
     }
@@ -186,8 +188,8 @@ impl Machine {
         let id = self.nodes[candidate].id;
         if !self.in_sync.sets.is_empty() {
             let sets = self.in_sync.sets.values().cloned().map(Extension::KnownSet);
-            // Omit the pledges against a master that runs for re-election. They are void if it wins, and only get in
-            // its way if it loses.
+            // If the candidate is a master running for re-election, omit the pledges for its own shard. They become
+            // void if it wins, and would only obstruct it if it loses.
             let own_shard = (candidate == master).then_some(self.nodes[master].shard);
             let is_needed = |pledge: &&VotePledge| pledge.candidate != id && Some(pledge.shard) != own_shard;
             let pledges = self.obligations.pledges().iter().filter(is_needed);

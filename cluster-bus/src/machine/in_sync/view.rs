@@ -14,7 +14,8 @@ pub enum InSyncStatus {
     Off,
     /// A master that serves keys.
     Serving,
-    /// A master that cannot serve keys until it has a stored set and its members' leases.
+    /// A master that cannot serve keys until its in-sync set is stored and every replica in that set has granted it a
+    /// lease.
     Waiting,
     /// A replica that may be elected.
     Member,

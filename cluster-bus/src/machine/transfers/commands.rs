@@ -1,4 +1,5 @@
-//! The methods through which the server drives an atomic slot migration.
+//! The methods through which the server drives an atomic slot migration. The *grant* is the source's message, sent
+//! after its last write, that lets the target proceed to take the slots.
 
 use super::TransferEntry;
 use crate::id::{MigrationId, NodeId};

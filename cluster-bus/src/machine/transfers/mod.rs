@@ -48,7 +48,8 @@ struct TransferEntry {
     confirmed: Vec<NodeId>,
     /// Every replica that could be elected knows the current stage.
     is_known: bool,
-    /// The source has answered this stage, and the next step needs a new epoch.
+    /// On the target: the source has responded to the current stage, so this node must now claim the slots with a new
+    /// epoch.
     is_answered: bool,
     /// The source has stopped claiming the slots. From then on, epochs decide ownership as usual.
     has_source_left: bool,
@@ -115,8 +116,8 @@ impl Machine {
         self.transfers.iter()
     }
 
-    /// Returns the stage of a migration, and whether the replicas that can be elected know it. The source must know
-    /// `Taken`, too.
+    /// Returns a migration's stage, and whether every electable replica has confirmed it. `Taken` counts as confirmed
+    /// only once the source has acknowledged it too.
     pub fn stage_of(&self, name: &MigrationId) -> Option<(Stage, bool)> {
         let entry = &self.transfers.entries[self.transfers.position(name)?];
         Some((entry.transfer.stage, entry.is_known && !self.awaits_source(entry) && !self.may_be_outranked()))
@@ -169,7 +170,8 @@ impl Machine {
         slots.filter(|slot| self.slots.owner(*slot) != self.my_shard_master()).collect()
     }
 
-    /// Returns the slots that this master must not serve. `has_failed` selects those whose target has the FAIL flag.
+    /// Returns the slots that this master has paused for a handover: those whose target is flagged FAIL if `has_failed`
+    /// is set, and the others if not.
     pub(super) fn held_slots(&self, has_failed: bool) -> SlotSet {
         let is_selected = |entry: &&TransferEntry| {
             entry.is_held
@@ -189,7 +191,7 @@ impl Machine {
         self.nodes.find(&transfer.peer).map(|idx| self.successor(idx))
     }
 
-    /// Whether no other node can be the master of this shard now.
+    /// Whether this node is certain to be its shard's only master, so that it may make decisions for the shard.
     fn speaks_for_shard(&self, cx: &Cx<'_>) -> bool {
         self.me().is_master()
             && !self.replication.is_starting

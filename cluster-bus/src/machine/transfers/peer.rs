@@ -165,7 +165,8 @@ impl Machine {
             | (Stage::Left, Some((at, Stage::Taken, ..))) => {
                 let entry = &mut self.transfers.entries[at];
                 entry.is_answered = !entry.has_source_left;
-                // Ping the members that may be behind. Their replies report which epoch they know.
+                // Ping the synchronous replicas that may not know the latest epoch. Their replies report which epoch
+                // they know.
                 let links: Vec<LinkId> =
                     self.members_behind().filter_map(|idx| self.nodes[idx].inbound).collect();
                 for link in links {

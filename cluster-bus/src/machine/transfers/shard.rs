@@ -66,7 +66,8 @@ impl Machine {
                     Stage::Offered | Stage::Left | Stage::Withdrawn | Stage::Prepared
                 );
             if let (Stage::Left, Some(target)) = (transfer.stage, self.peer_of(transfer)) {
-                // The claim of the target may come later. If this node is promoted meanwhile, it must not get the slots.
+                // Assign the slots to the target now, because its claim may arrive later. Otherwise, this replica would
+                // inherit them if it were promoted meanwhile.
                 for slot in transfer.slots.iter() {
                     if self.slots.owner(slot) == Some(master) && self.slots.is_unclaimed(slot) {
                         self.unassign(slot);
@@ -84,7 +85,7 @@ impl Machine {
         self.send_heartbeat(cx, link, Heartbeat::Pong);
     }
 
-    /// Finds out whether the replicas that can be elected know the stage of a migration.
+    /// Updates whether every electable replica has confirmed the migration's current stage.
     pub(super) fn check_known(&mut self, cx: &Cx<'_>, at: usize) {
         let entry = &self.transfers.entries[at];
         if entry.is_known {
@@ -98,8 +99,8 @@ impl Machine {
             Some(rule) => {
                 rule.is_stored && !rule.awaited.iter().filter_map(|id| self.nodes.find(id)).any(lacks)
             }
-            // Stop waiting only if the voters are reachable. If this master is the partitioned node, the replica will
-            // be elected.
+            // Give up on an unresponsive replica only if most masters are reachable. Otherwise, this master may be the
+            // partitioned node, and the replica may be elected without knowing the stage.
             None if waited_ms >= CONFIRMATION_MS
                 && self.hears_voters_after(cx.now_ms - waited_ms + CONFIRMATION_MS / 2) =>
             {

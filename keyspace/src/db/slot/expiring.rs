@@ -23,7 +23,7 @@ const TOLERANCE: usize = 4;
 /// **Invariant:** the range of each key with an expiry is marked.
 pub(super) struct ExpiryBitmap {
     words: Box<[u64]>,
-    /// The number of low bits in which the positions of a range differ.
+    /// Each bit covers `2^range_bits` scan positions.
     range_bits: u32,
     made_for_keys: usize,
 }
@@ -49,8 +49,8 @@ impl ExpiryBitmap {
         Some(at * 64 + u64::from(word.trailing_zeros()))
     }
 
-    /// Calls `scan` for the buckets of the next marked range that begins before `end`, and removes the mark. Returns the position
-    /// after them.
+    /// Finds the next marked range that begins before `end`, calls `scan` for each of its buckets, and clears its mark.
+    /// Returns the scan position after the last bucket, or `end` if there is no such range.
     fn take_next(&mut self, cursor: u64, end: u64, mut scan: impl FnMut(u64) -> u64) -> u64 {
         let Some(first) = self.next(cursor).filter(|first| first << self.range_bits < end) else {
             return end;

@@ -84,7 +84,7 @@ impl BloomValue {
         out
     }
 
-    /// Returns the layer in which the chunk after `cursor` begins, and the position there.
+    /// Converts a cursor to the layer index and byte offset at which the next chunk begins.
     fn locate(&self, cursor: u64) -> Option<(usize, usize)> {
         let mut at = cursor.checked_sub(HEADER_CURSOR)?;
         for (index, layer) in self.layers.iter().enumerate() {
@@ -96,7 +96,7 @@ impl BloomValue {
         None
     }
 
-    /// Returns the chunk that follows the one with `cursor`, and its own cursor.
+    /// Returns the next cursor and the chunk that starts at `cursor`, or `None` at the end.
     pub fn chunk_after(&self, cursor: u64, bytes_max: usize) -> Option<(u64, Vec<u8>)> {
         let (index, at) = self.locate(cursor)?;
         let bitmap = &self.layers[index].bitmap;

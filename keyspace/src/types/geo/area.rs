@@ -25,7 +25,7 @@ pub enum Shape {
         height: f64,
         unit_meters: f64,
     },
-    /// Its distances are in meters.
+    /// A polygon. It has no unit argument, so distances are reported in meters.
     Polygon(Polygon),
 }
 
@@ -86,7 +86,7 @@ pub struct Area<'s> {
     filter: CircleFilter,
 }
 
-/// Decides for most points whether they are in a circle, without the slow part of the formula.
+/// Precomputed values that let most point-in-circle tests skip the expensive part of the haversine formula.
 struct CircleFilter {
     center_radians: Point,
     center_cos: f64,
@@ -201,7 +201,7 @@ fn steps(reach_meters: f64, latitude: f64) -> u32 {
 fn cells(center: Point, shape: &Shape) -> [Option<Cell>; 9] {
     const DIRECTIONS: [(i32, i32); 9] =
         [(0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)];
-    // The center of a polygon around a pole is beyond the map.
+    // A polygon around a pole has its center outside the map's latitude range, so clamp it.
     let center = Point { latitude: center.latitude.clamp(-LATITUDE_MAX, LATITUDE_MAX), ..center };
     let bounds = shape.bounds(center);
     let mut steps = steps(shape.reach_meters(center), center.latitude);

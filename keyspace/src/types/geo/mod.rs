@@ -119,7 +119,7 @@ impl Cell {
     fn of(point: Point, steps: u32, latitude_max: f64) -> Cell {
         let part = |value: f64, most: f64| {
             let offset = (value + most) / (most + most);
-            // The maximum coordinate would be in the box after the last one.
+            // The result is not clamped, so the maximum coordinate maps to one past the last box.
             (offset * (1u64 << steps) as f64) as u32
         };
         let latitude = part(point.latitude, latitude_max);

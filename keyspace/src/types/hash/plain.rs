@@ -50,7 +50,7 @@ impl PlainHash {
         }
     }
 
-    /// Returns the memory in use.
+    /// Returns the memory usage in bytes.
     pub(super) fn memory_bytes(&self) -> usize {
         match self {
             PlainHash::FlatRecords(flat) => flat.capacity(),

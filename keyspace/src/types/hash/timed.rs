@@ -8,8 +8,8 @@ use crate::defragmenter::Defragmenter;
 use crate::types::Limits;
 use crate::types::packed::PackedTable;
 
-/// Returns whether a hash that reports `hashtable` is small enough to store flat, because table overhead would rival
-/// its data.
+/// Returns whether a hash is small enough to keep as flat records even though OBJECT ENCODING reports `hashtable`. At
+/// this size, a real table's overhead would be about as large as the data.
 fn is_tiny(len: usize, bytes: usize) -> bool {
     len <= 8 && bytes <= 1024
 }

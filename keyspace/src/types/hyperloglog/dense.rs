@@ -32,7 +32,7 @@ pub(super) fn place_of(index: usize) -> usize {
 pub(super) fn raise(registers: &mut [u8], index: usize, rank: u8) -> bool {
     let (at, shift) = (index * BITS / 8, index * BITS % 8);
     let low = registers[at];
-    // The last register ends with the last byte.
+    // The last register lies entirely in the last byte, so there may be no next byte.
     let high = registers.get(at + 1).copied().unwrap_or(0);
     let pair = u16::from_le_bytes([low, high]);
     if pair >> shift & MASK >= u16::from(rank) {

@@ -21,8 +21,8 @@ impl Histogram {
         self.0[usize::from(rank & 63)] += registers as u32;
     }
 
-    /// Adds all registers. Counts one value after the other, because the processor can compare many
-    /// registers in parallel, but only increase one counter at a time.
+    /// Adds all registers to the histogram. Makes one pass per possible value, because comparisons can be vectorized
+    /// but scattered increments cannot.
     pub(super) fn add_each(&mut self, ranks: &[u8; REGISTERS]) {
         count_each(&mut self.0, ranks);
     }
@@ -45,7 +45,7 @@ impl Histogram {
 
 #[multiversion(targets("x86_64+avx2"))]
 fn count_each(counts: &mut [u32; 64], ranks: &[u8; REGISTERS]) {
-    /// The largest blocks whose counts fit into a byte.
+    /// Registers are counted in blocks of this size, so that each block's count fits in a byte.
     const BLOCK: usize = 128;
     let highest = ranks.iter().fold(0, |highest: u8, &rank| highest.max(rank));
     for (value, count) in (0..=highest).zip(counts) {

@@ -150,7 +150,7 @@ pub fn runs(hll: &[u8]) -> Option<impl Iterator<Item = Run> + '_> {
 fn place(element: &[u8]) -> (usize, u8) {
     let hash = murmur64a(element, SEED);
     let index = hash as usize & (REGISTERS - 1);
-    // The additional bit limits the number of zeros.
+    // Set a sentinel bit, so that the number of trailing zeros is bounded.
     let rest = hash >> INDEX_BITS | 1 << (64 - INDEX_BITS);
     (index, rest.trailing_zeros() as u8 + 1)
 }
@@ -209,8 +209,8 @@ impl Registers {
         dense::pack(&self.0, &mut hll[HEADER_BYTES..]);
     }
 
-    /// Increases the registers of `hll` to these values, at the end of PFMERGE. `hll` must have been merged
-    /// before.
+    /// Raises the registers of `hll` to these values, as the last step of PFMERGE. Requires: `hll` has already been
+    /// merged into `self`.
     pub fn write_to(&self, hll: &mut Vec<u8>, sparse_max_bytes: usize) -> Result<(), Corrupt> {
         let mut cursor = sparse::Cursor::START;
         for (index, rank) in self.iter().enumerate().filter(|(_, rank)| *rank > 0) {

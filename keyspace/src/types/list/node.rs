@@ -175,7 +175,7 @@ impl Node {
         }
     }
 
-    /// Returns the memory in use.
+    /// Returns the node's heap memory usage in bytes.
     pub(super) fn memory_bytes(&self) -> usize {
         size_of::<usize>()
             + match &self.0 {
@@ -184,7 +184,7 @@ impl Node {
             }
     }
 
-    /// Returns the memory of the node itself, and of its contents if no clone shares them.
+    /// Returns the size of the node in bytes, including its contents only if no clone shares them.
     pub(super) fn unshared_bytes(&self) -> usize {
         let is_unique = match &self.0 {
             Repr::Packed(packed) => packed.chunk.is_unique(),
@@ -221,7 +221,8 @@ impl From<PackedNode> for Node {
 #[derive(Clone, Debug)]
 pub struct PackedNode {
     chunk: Arc<Chunk>,
-    /// The number of elements. It is not in the chunk, so that a search by index reads only one chunk.
+    /// The number of elements. It is stored outside the chunk, so that a search by index can skip nodes without
+    /// dereferencing their chunks.
     len: u32,
     /// The size as a listpack, to which `list-max-listpack-size` refers.
     listpack_bytes: u32,
@@ -271,8 +272,8 @@ impl PackedNode {
         self.chunk.iter()
     }
 
-    /// Returns the position `count` elements after `from`. Searches backwards if `rest`, the number of elements after it,
-    /// is smaller.
+    /// Returns the position `count` elements after `from`. `rest` is the number of elements between that position and
+    /// the end. If it is less than `count`, searches backward from the end.
     #[inline]
     fn seek(&self, from: Pos, count: usize, rest: usize) -> Pos {
         if count <= rest { self.chunk.after(from, count) } else { self.chunk.before(self.chunk.end(), rest) }

@@ -40,9 +40,9 @@ impl NodeLimit {
         }
     }
 
-    /// Returns the memory up to which a node is filled. 7 KiB waste less memory than 8 KiB: allocators divide
-    /// 64 KiB into blocks of equal size, and need a little of it themselves, so there is space for nine blocks of
-    /// 7 KiB, but only for seven of 8 KiB.
+    /// Returns the in-memory size in bytes at which a node counts as full. For the default limit of 8 KiB, this is 7
+    /// KiB, which wastes less memory: after its own metadata, a 64 KiB allocator page holds nine 7 KiB blocks but only
+    /// seven 8 KiB blocks.
     fn memory_bytes(self) -> usize {
         match self {
             NodeLimit::Bytes(8192) => 7168,
@@ -58,8 +58,8 @@ impl NodeLimit {
         }
     }
 
-    /// Whether a list with only this node can have the encoding `listpack`. In this case, a limit for
-    /// elements does not also limit the size.
+    /// Returns whether a single-node list of this size may use the `listpack` encoding. Unlike in `is_exceeded`, an
+    /// element limit does not imply a byte limit.
     pub(super) fn admits(self, bytes: usize, count: usize) -> bool {
         match self {
             NodeLimit::Bytes(limit) => bytes <= limit,
@@ -145,7 +145,7 @@ impl Quicklist {
         &self.nodes
     }
 
-    /// Returns the approximate memory, estimated from a few nodes.
+    /// Returns the memory usage in bytes, estimated from a sample of the nodes.
     pub fn memory_bytes(&self) -> usize {
         const SAMPLES: usize = 16;
         let step = (self.nodes.len() / SAMPLES).max(1);

@@ -219,9 +219,8 @@ fn decompose(value: f64) -> (u64, i32) {
     }
 }
 
-/// Returns a power of ten, and its exponent. Its product with a number of this binary exponent has an
-/// exponent between -60 and -32. If there are several such powers, the estimate determines which one is used,
-/// as in Redis.
+/// Returns a precomputed power of ten and its decimal exponent, chosen so that multiplying it by a number with binary
+/// exponent `exponent` gives a binary exponent from -60 to -32. If several qualify, picks the same one as Redis.
 fn power_for(exponent: i32) -> (ScaledFloat, i32) {
     const LOG10_OF_2: f64 = 0.301_029_995_663_981_14;
     let estimate = (-f64::from(exponent + POWERS.len() as i32) * LOG10_OF_2) as i32;

@@ -186,8 +186,8 @@ fn add_finite(left: (bool, u64, i32), right: (bool, u64, i32)) -> LongDouble {
     let larger_first = right.1 == 0 || (left.1 != 0 && left.2 >= right.2);
     let (large, small) = if larger_first { (left, right) } else { (right, left) };
 
-    // There are 62 bits below the larger operand. The remaining bits of the smaller one are combined in a
-    // sticky bit.
+    // Align the operands with 62 guard bits below the larger one. Any bits of the smaller one that are shifted out are
+    // folded into a sticky bit.
     const ROOM: i32 = 62;
     let exponent = large.2 - ROOM;
     let high = u128::from(large.1) << ROOM;

@@ -52,7 +52,7 @@ pub fn general_text(value: f64, digits: i32) -> String {
     let (mantissa, exponent) = scientific.split_once('e').expect("that is the format");
     let exponent: i32 = exponent.parse().expect("a small number");
     if (-4..digits).contains(&exponent) {
-        // The digits are the same, so only the point moves.
+        // Fixed notation has the same significant digits, so reuse them and move the decimal point.
         let (first, rest) = mantissa.split_once('.').unwrap_or((mantissa, ""));
         let (sign, first) = first.split_at(first.len() - 1);
         let mut text = match usize::try_from(exponent) {

@@ -258,7 +258,8 @@ impl Group {
         }
     }
 
-    /// Takes an entry from its consumer, or makes it pending without one. It becomes the last released entry.
+    /// Releases an entry, for XNACK: the entry stays or becomes pending, but has no owner. It goes to the back of the
+    /// queue of released entries.
     pub fn release(&mut self, id: StreamId, delivery_count: u64) {
         self.queue.get_or_insert_default();
         self.assign(id, NO_OWNER, 0, delivery_count.min(MAX_COUNT));

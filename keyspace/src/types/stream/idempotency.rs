@@ -13,8 +13,8 @@ use std::ops::RangeInclusive;
 use triomphe::Arc;
 use twox_hash::XxHash3_128;
 
-/// The `by_age` time of a freshly loaded producer. The loader has no clock, so its records' times may still be in the
-/// future.
+/// The `by_age` time of a producer that was just loaded from a file. It sorts first, so that the next expiry run clamps
+/// any record times that are in the future. The loader cannot do that, because it has no clock.
 const JUST_LOADED: u64 = 0;
 
 /// The options of XCFGSET.

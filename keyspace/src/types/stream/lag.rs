@@ -27,8 +27,8 @@ impl StreamValue {
     /// Sets the last delivered ID of a group to a later one, for LASTID of XCLAIM. Returns `false` if it is not
     /// later, or if the group does not exist.
     ///
-    /// If `id` is the next entry's ID, this counts as a read, because that is all that Redis 7.2 sends to replicas for
-    /// a read.
+    /// If `id` is the next entry's ID, the entry counts as read, because Redis 7.2 replicates a read only as this
+    /// LASTID update.
     pub fn advance_group(&mut self, group: &[u8], id: StreamId) -> bool {
         let Inner { nodes, groups, marks, .. } = &mut *self.inner;
         let Some(group) = groups.get_mut(group).filter(|group| id > group.last_id) else { return false };
@@ -84,7 +84,7 @@ impl StreamMetadata {
         if self.len == 0 || id == self.last_id {
             return Some(self.added());
         }
-        // As in Redis, only the end of a stream with gaps has a known position.
+        // As in Redis, if XDEL has left gaps in the stream, only the last ID's position is known.
         let has_gaps = self.max_deleted_id != StreamId::MIN && self.max_deleted_id >= self.first_id;
         (id <= self.first_id && !has_gaps).then(|| self.removed() + i64::from(id == self.first_id))
     }

@@ -46,7 +46,7 @@ const MAX_RESERVED_BYTES: usize = 4096;
 
 #[derive(Clone, Default, Debug)]
 pub struct StreamValue {
-    /// Boxed, because the other types need only three words.
+    /// Boxed, so that a stream is no larger than the other value types, which take three words.
     inner: Box<Inner>,
 }
 
@@ -204,7 +204,7 @@ impl ValueType for StreamValue {
         StreamValue::len(self)
     }
 
-    /// Returns the approximate memory, estimated from a few nodes.
+    /// Returns the memory usage in bytes, estimated from a sample of the nodes.
     fn memory_bytes(&self) -> usize {
         const SAMPLES: usize = 16;
         let nodes = &self.inner.nodes;
@@ -462,7 +462,7 @@ impl StreamValue {
         self.range(id, id).next()
     }
 
-    /// Returns a [`EntryFinder`] for many entries.
+    /// Returns an [`EntryFinder`], for efficient lookups of many IDs in ascending order.
     pub fn finder(&self) -> EntryFinder<'_> {
         EntryFinder::new(&self.inner.nodes)
     }
@@ -484,7 +484,7 @@ impl StreamValue {
     }
 }
 
-/// Returns all entries from the node that can contain `start` on, including deleted ones.
+/// Iterates over all entries, including deleted ones, from the beginning of the node that would contain `start`.
 fn forward(nodes: &Nodes, start: StreamId) -> ForwardNodes<'_> {
     let holder = nodes.range(..=start).next_back().map_or(Bound::Unbounded, |(&id, _)| Bound::Included(id));
     ForwardNodes { nodes: nodes.range((holder, Bound::Unbounded)), current: None }

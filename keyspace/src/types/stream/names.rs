@@ -105,7 +105,7 @@ impl<V> NameMap<V> {
         few.map(|(_, value)| value).chain(many.map(|(_, value)| value))
     }
 
-    /// Moves the map and its names, but not what the values point to.
+    /// Defragments the map and its keys, but not allocations owned by the values.
     pub(super) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         match self {
             Few(few) => {

@@ -118,7 +118,7 @@ impl Node {
         Entries { master_id, master, rest }
     }
 
-    /// Returns the memory in use.
+    /// Returns the size of the node's allocation in bytes.
     pub fn memory_bytes(&self) -> usize {
         self.chunk.capacity()
     }

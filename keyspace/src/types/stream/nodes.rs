@@ -74,7 +74,7 @@ impl Nodes {
         removed
     }
 
-    /// Moves the map, but not the nodes.
+    /// Defragments the `BTreeMap`, but not the stream nodes that it points to.
     pub(super) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         defragmenter.map(&mut self.earlier);
     }

@@ -23,7 +23,8 @@ impl QueueKey {
     }
 }
 
-/// **Invariant:** each released entry is in exactly one of the two sets. With `has_owned`, so is each other pending entry.
+/// **Invariant:** each released entry is in exactly one of `waiting` and `deleted`. If `has_owned` is set, so is every
+/// other pending entry.
 #[derive(Clone, Default, Debug)]
 pub(super) struct ClaimQueue {
     waiting: OrderedMap<QueueKey>,

@@ -24,14 +24,14 @@ const MIN_BYTES: usize = 8 << 10;
 const BLOCK: usize = 248;
 static ZEROS: [u8; BLOCK] = [0; BLOCK];
 
-/// **Invariant:** if the string is longer than `base`, the block with the end of `base` is in `changed`. The
-/// missing blocks behind it are zeros.
+/// **Invariant:** if the string has grown beyond `base`, the partial block at the end of `base` is in `changed`. Later
+/// blocks that are not in `changed` are all zeros.
 #[derive(Clone, Debug)]
 pub struct PatchedString {
     /// A [`StringValue::Whole`].
     base: SharedObject,
     len: usize,
-    /// Blocks by number.
+    /// The changed blocks, by block index.
     changed: BTreeMap<usize, Arc<[u8; BLOCK]>>,
 }
 
@@ -66,7 +66,7 @@ impl PatchedString {
         size_of::<Self>() + self.base_bytes().len() + self.changed.len() * BLOCK
     }
 
-    /// Returns the memory of the changed blocks, without those that have made the string longer.
+    /// Returns the size in bytes of the blocks copied from the old string, excluding blocks appended to it.
     pub(crate) fn copied_bytes(&self) -> usize {
         /// Memory per block, including its reference count and map entry.
         const BLOCK_MEMORY_BYTES: usize = BLOCK + 48;
@@ -195,7 +195,7 @@ impl PatchedString {
     }
 }
 
-/// Returns the numbers of the blocks that contain `range`.
+/// Returns the indices of the blocks that overlap `range`.
 fn blocks_of(range: &Range<usize>) -> Range<usize> {
     range.start / BLOCK..range.end.div_ceil(BLOCK)
 }

@@ -1,4 +1,5 @@
-//! Finds the leaf that contains a member: a hash table of hashes and leaf numbers, without the members.
+//! The member index of a large sorted set: a hash table from a member's hash to the ID of the tree leaf that contains
+//! it. Members are not stored here.
 //!
 //! It uses linear hashing, like [`crate::table`]: it grows by one bucket at a time, so an insertion is never
 //! slow. If two members have the same hash, both entries are candidates, and their leaves must be searched.
@@ -13,7 +14,7 @@ use crate::linear::{bucket_of, depth_of, reversed};
 use crate::prefetch::prefetch;
 use crate::types::segments::Segments;
 
-/// The number of a leaf, beginning with 1.
+/// The 1-based ID of a leaf.
 pub(super) type LeafId = u32;
 
 const BUCKET_CAPACITY: usize = 7;

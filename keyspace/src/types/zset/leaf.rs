@@ -237,7 +237,7 @@ impl Leaf {
         self.long.take_if(|long| long.iter().all(Option::is_none));
     }
 
-    /// Returns the memory in use, including the block with the leaf and its reference count.
+    /// Returns the leaf's memory usage in bytes, including its own `Arc` allocation.
     pub(super) fn memory_bytes(&self) -> usize {
         self.bytes_with(ThinBytes::memory_bytes)
     }

@@ -76,8 +76,8 @@ pub(super) fn rank_of(pack: &Listpack, bound: &impl Bound) -> usize {
         bound.is_before(score_of(score), || member.text(&mut buffer))
     };
     let (mut rest, mut skipped) = (Pairs::of(pack), 0);
-    // Parsing a score takes longer than skipping it. A bound without a score is compared with all members, as in Redis,
-    // because they need not be in order.
+    // Skipping an element is cheaper than parsing its score, so advance in strides. A lexicographic bound gets a linear
+    // scan instead, as in Redis, because members with different scores are not in lexicographic order.
     if bound.score().is_some() && rest.clone().next().is_some_and(is_before) {
         const STEP: usize = 8;
         if rest.clone().next_back().is_some_and(is_before) {

@@ -128,7 +128,7 @@ impl Tree {
         self.branches.iter().map(|branch| branch.leaves.len()).sum()
     }
 
-    /// Returns the approximate memory, estimated from a few leaves.
+    /// Returns the memory usage in bytes, estimated from a sample of the leaves.
     pub(super) fn memory_bytes(&self) -> usize {
         const SAMPLES: usize = 16;
         let leaf_count = self.leaf_count();
@@ -188,7 +188,7 @@ impl Tree {
 
     /// Returns the position of a bound, in the last leaf that begins before it. `None` if the tree is empty.
     fn locate(&self, bound: &impl Bound) -> Option<TreePath> {
-        // In RDB files, the members are in descending order, so each is inserted at the beginning.
+        // Fast path for loading: RDB files list members in descending order, so each is inserted at the front.
         let first = TreePath { branch: 0, slot: 0, offset: 0 };
         if bound.score().is_some()
             && !bound.is_before(self.branches.first()?.firsts[0], || self.leaf_at(first).member(0))
@@ -261,7 +261,7 @@ impl Tree {
     ///
     /// The members are scattered across leaves, so they are looked up in stages, each of which prefetches for the next.
     pub(super) fn scan(&self, mut cursor: u64, mut visit: impl FnMut(&[u8], f64)) -> u64 {
-        /// Index buckets per call. Together they hold about as many members as one bucket of a large set.
+        /// The number of index buckets per call. Together they hold about as many members as one bucket of a large set.
         const BUCKETS: usize = 4;
         let mut entries = Vec::with_capacity(8 * BUCKETS);
         for _ in 0..BUCKETS {
@@ -461,7 +461,8 @@ impl Tree {
         let branch = &self.branches[place.branch];
         let id = branch.leaves[place.slot];
         let leaf = self.leaves.get_mut(id);
-        // If a set is filled in ascending or descending order, its leaves stay full.
+        // When inserting at either end of the set, split off only the new member, so that sequential inserts leave full
+        // leaves.
         let is_tail = place.slot + 1 == branch.leaves.len() && place.branch + 1 == self.branches.len();
         let ascending = is_tail && place.offset + 1 == leaf.len();
         let descending = place == TreePath { branch: 0, slot: 0, offset: 0 };
@@ -544,7 +545,7 @@ impl Tree {
 struct Leaves {
     /// A clone shares each leaf until it changes.
     leaves: Segments<Arc<Leaf>, SEGMENT>,
-    /// The numbers of removed leaves, which are used again.
+    /// The IDs of removed leaves, for reuse.
     free: Vec<LeafId>,
 }
 

@@ -1,4 +1,4 @@
-//! Replicated commands that only some dialects support.
+//! Replicated commands that only some dialects (groups of Redis or Valkey versions) support.
 
 use super::Dialect;
 use super::Dialect::{Redis74, Redis88, Redis812, Valkey9, Valkey92};
@@ -96,7 +96,7 @@ impl Dialect {
                 let count = list.next().and_then(parse_u64);
                 count.is_some_and(|count| list.count() as u64 > count.saturating_mul(width))
             }
-            // Masters log times in milliseconds, and no other option is a number.
+            // Any numeric option is an expiry in milliseconds, because masters always replicate it in that unit.
             Condition::LateTime => {
                 options(row, words.clone().skip(2)).filter_map(parse_u64).any(|ms| ms >= LATE_MS)
             }

@@ -53,7 +53,7 @@ fn acl_getuser(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     };
     let rules = user.rules();
     let limits: Vec<String> = rules.limits.rules().collect();
-    // Redis does not have this field.
+    // Redis has no `databases` field, so when identifying as Redis, show it only if a rule restricts databases.
     let shows_databases = cx.settings.identity == Identity::Valkey
         || rules.selectors().any(|selector| selector.databases != Databases::All);
     let has_roles = !rules.role_names.is_empty();

@@ -79,7 +79,8 @@ fn config_set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         new.set(row, &words).map_err(|reason| failed(&name.to_ascii_lowercase(), &reason))?;
     }
     if new.text("requirepass") != old.text("requirepass") {
-        // The new password replaces both. Otherwise, ACL LOAD or a restart would bring the second one back.
+        // The new password also replaces `requirepass-extra`. Otherwise, ACL LOAD or a restart would make that extra
+        // password valid again.
         let extra = row_of("requirepass-extra").expect("in the table");
         new.set(extra, &[String::new()]).expect("a valid value");
     }
@@ -112,7 +113,7 @@ fn sensitive_values(argv: Argv<'_>) -> Vec<usize> {
     found
 }
 
-/// The row of a parameter, the name that was used for it, and its new value.
+/// A parameter's index in `PARAMS`, the name or alias that the client used, and the new value.
 type Assignment<'a> = (usize, &'a [u8], &'a [u8]);
 
 /// Finds the parameters to set. Fails at the first one that must not be set.
@@ -186,7 +187,7 @@ fn config_rewrite(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Writes the present settings and users to the configuration file, and logs the result.
+/// Writes the current settings and users to the configuration file, and logs the result.
 pub(super) fn rewrite_file(server: &Server, file: &Path) -> io::Result<()> {
     static REWRITING: Mutex<()> = Mutex::new(());
     let _alone = REWRITING.lock();

@@ -180,7 +180,7 @@ fn config_rewrite_force_all(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult 
 }
 
 fn dataset_digest(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    // Otherwise, the slots that this command has locked so far would be locked twice.
+    // Computing the digest locks each slot, so first release the slot locks that are already held.
     cx.keys.unlock();
     cx.reply.simple(&digest::of_dataset(cx.server.data.keyspace()).to_string());
     Ok(())

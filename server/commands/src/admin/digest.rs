@@ -24,7 +24,8 @@ impl Digest {
         }
     }
 
-    /// Adds one item of a value. Unlike stock, this includes the content of JSON documents and Bloom filters.
+    /// Adds one item of a value. Unlike in Redis and Valkey, the content of JSON documents and Bloom filters is
+    /// included.
     fn add(&mut self, item: Content<'_>) {
         match item {
             Content::String(bytes) | Content::Bytes(bytes) => self.mix(bytes),

@@ -26,7 +26,7 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             log::notice(&format!("MASTER MODE enabled (user request from '{}')", client_line(cx)));
         }
         if cx.session.is(SessionFlags::SENTINEL) {
-            // The Sentinels have elected a server that is a master already.
+            // Even if this server was a master already, the Sentinels have now confirmed its role.
             server.data.history().settle();
         } else {
             server.replication.forget_former_peers();
@@ -39,8 +39,8 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let port = parse_i64(port).and_then(|port| u16::try_from(port).ok());
     let port = port.ok_or(ReplyError::fixed("ERR Invalid master port"))?;
     let host = String::from_utf8_lossy(host).into_owned();
-    // A Sentinel only points to the old master's successor. An operator explicitly chooses that server's dataset,
-    // whatever it contains.
+    // When an operator sends REPLICAOF, the new master's dataset is accepted whatever it contains. A Sentinel only
+    // names the old master's successor, so its command does not imply that consent.
     let is_sentinel = cx.session.is(SessionFlags::SENTINEL);
     let accept = || {
         if !is_sentinel {
@@ -57,8 +57,8 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if let Some(exclusive) = &mut cx.exclusive {
         server.replication.follow(&mut **exclusive, Master::at(&host, port), is_sentinel);
     }
-    // An enclosing transaction keeps logging its writes. They belong to the old history, because the new link waits for
-    // the transaction to end.
+    // An enclosing transaction keeps logging its writes. They still belong to the old replication ID, because the link
+    // to the new master waits for the transaction to end.
     accept();
     cx.reply.ok();
     Ok(())
@@ -340,7 +340,8 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         } else if is("set-cluster-node-id") {
             handshake.node_id = cluster_bus::NodeId::parse(value).map(|id| id.to_string());
         } else if is("capa") && value == replication::CAPABILITY.as_bytes() {
-            // Every Balas release reads this dialect, and it can carry the extra state of streams.
+            // Every Balas release reads the Redis 7.4 formats, which can also carry the extra state that Balas saves
+            // for streams.
             (handshake.is_balas, handshake.dialect) = (true, Some(Dialect::Redis74));
             reply = replication::CAPABLE_REPLY;
         } else if is("version") {
@@ -361,7 +362,8 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// REPLCONF HISTORY: replies to a replica with this node's identity and its dataset's lineage.
+/// REPLCONF HISTORY: replies to a replica with this node's identity and its dataset's lineage (the sequence of
+/// replication IDs that the dataset has had).
 fn report_history(cx: &mut Cx<'_>, replid: &[u8]) -> HandlerResult {
     let address = replication::replica_label(cx.session.replica(), cx.session.peer());
     cx.server.replication.watched().inspect(|watched| _ = watched.server_waits(&address));
@@ -410,7 +412,7 @@ fn backup_pause(cx: &mut Cx<'_>, value: &[u8]) -> HandlerResult {
 /// expected.
 fn backup_time(cx: &mut Cx<'_>, value: &[u8]) -> HandlerResult {
     let unix_ms = parse_i64(value).filter(|ms| *ms >= 0).ok_or(ReplyError::NOT_INTEGER)?;
-    // A time in the future would silence the alert.
+    // Cap the time at now, because a future time would silence the alert for overdue backups.
     cx.server.replication.note_backup(unix_ms.min(cx.real_ms()));
     cx.reply.ok();
     Ok(())

@@ -1,4 +1,7 @@
 //! RESTORE-STATE, with which `balas restore` tells a master that it [is being restored](store::Restore).
+//!
+//! The tool first *claims* the server, which locks out other restores. It then sets a *note*, a text that marks the
+//! dataset as incomplete until the restore ends.
 
 use crate::common::help::help;
 use crate::common::prelude::*;
@@ -20,8 +23,9 @@ fn text<'a>(args: &mut Args<'a>) -> Result<&'a [u8], ReplyError> {
         .ok_or(ReplyError::fixed("ERR The text is too long"))
 }
 
-/// Whether the restore note can be logged, which uses EVAL. If EVAL is renamed, another server version with the same
-/// `rename-command` would fail to replay it, so `balas restore` stores the note in a key instead.
+/// Whether the restore note can be written to the AOF and the replication stream, where it is wrapped in an EVAL. If
+/// EVAL is renamed, another server version with the same `rename-command` would fail to replay that entry, so `balas
+/// restore` stores the note in a key instead.
 fn can_log_note() -> bool {
     command_table::table().find(b"eval").is_some()
 }

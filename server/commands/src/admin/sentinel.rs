@@ -133,7 +133,7 @@ fn failover(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// SENTINEL FAILOVER … TO.
+/// `SENTINEL FAILOVER name TO ip port`: makes the given server the master, without a vote.
 fn appoint(cx: &mut Cx<'_>, name: &str, args: &mut Args<'_>) -> HandlerResult {
     let host = text_of(args.bytes()?);
     let port = parse_i64(args.bytes()?).and_then(|port| u16::try_from(port).ok());
@@ -201,7 +201,8 @@ fn flush_config(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     reply_saved(cx, saved)
 }
 
-/// The settings of SENTINEL CONFIG, in the order of Redis. `loglevel` belongs to the server.
+/// The settings of SENTINEL CONFIG, in the same order as in Redis. `loglevel` is stored in the general configuration,
+/// not in the Sentinel's options.
 const OPTIONS: [&str; 7] = [
     "resolve-hostnames",
     "announce-hostnames",

@@ -8,8 +8,9 @@ use protocol::Slot;
 use protocol::number::parse_u64;
 use std::collections::BTreeSet;
 
-/// CLUSTER SYNCSLOTS. From the master, it records when an import begins and ends. The keys arrive in ordinary commands, and the other
-/// messages concern only the two masters.
+/// CLUSTER SYNCSLOTS. When it comes from this node's master or the AOF, only the start and end of a slot import are
+/// recorded. The keys arrive as ordinary commands, and the other messages are ignored because they concern only the
+/// source and target masters.
 pub(super) fn syncslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if !cx.session.must_obey() {
         return super::cluster::migrations::syncslots(cx, args);

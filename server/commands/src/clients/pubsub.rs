@@ -11,8 +11,8 @@ use sentinel::{Event, Hello, Notice};
 use session::SubscriptionKind;
 use store::confirm_subscription;
 
-/// Subscribes the client. The confirmations are push messages, for which a transaction has no place in its
-/// reply. As in Redis, only SSUBSCRIBE is refused there, and the older commands are accepted.
+/// Subscribes the client. The confirmations are push messages, which do not fit into EXEC's array of replies. Even so,
+/// as in Redis, only SSUBSCRIBE is rejected inside a transaction.
 fn subscribe_to(cx: &mut Cx<'_>, args: &mut Args<'_>, space: SubscriptionKind) -> HandlerResult {
     if cx.in_transaction && space == SubscriptionKind::Shard {
         return Err(ReplyError::fixed("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client"));
@@ -146,8 +146,8 @@ fn publish_to(cx: &mut Cx<'_>, args: &mut Args<'_>, is_shard: bool) -> HandlerRe
     Ok(())
 }
 
-/// Whether subscribers may already have received this message before the restart. AOF formats 1 to 4 contain published
-/// messages.
+/// Whether subscribers may already have received this message before the restart. Such a message comes from the master
+/// while this replica catches up, or from the AOF, whose format versions 1 to 4 include published messages.
 fn is_from_before_start(cx: &Cx<'_>) -> bool {
     cx.session.is(SessionFlags::AOF_REPLAY)
         || cx.session.is(SessionFlags::MASTER) && cx.server.replication.is_catching_up_after_start()

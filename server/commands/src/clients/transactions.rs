@@ -67,8 +67,8 @@ fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
         }
         if clock::has_waited() {
             if !cx.batch.writes_paused && cx.server.data.are_writes_paused() {
-                // Writes were paused during the wait, for example because the lease expired. The transaction must be
-                // admitted again.
+                // Writes were paused while waiting for the slot locks, for example because this master's write lease
+                // expired. Retry EXEC, so that it goes through the pre-execution checks again.
                 return Err(ReplyError::NEEDS_EXCLUSIVE);
             }
             cx.read_clock();
@@ -81,7 +81,9 @@ fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
         return Ok(());
     }
     cx.in_transaction = true;
-    // A session has one request. Commands like AUTH need it, and so do writes that wait for indexes.
+    // Sending large strings without copying them uses a request to the connection, and a session can have only one such
+    // request. Commands like AUTH need it too, as do writes that wait for search indexes, so a transaction with either
+    // copies its strings.
     let may_await_indexes = multi.flags().contains(Flags::WRITE) && cx.server.data.indexes().is_any();
     cx.transaction_takes_strings =
         !may_await_indexes && !multi.flags().intersects(Flags::NOSCRIPT | Flags::ADMIN);
@@ -112,7 +114,8 @@ fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
             cx.follow_settings();
         }
         if cx.session.failures().last().is_some_and(|failure| failure.error.kind() != ErrorKind::State) {
-            // The replay ends here. After a failed SELECT, the other commands would change the wrong database.
+            // A command from the master or the AOF has failed, so skip the rest. After a failed SELECT, for example,
+            // the remaining commands would change the wrong database.
             break;
         }
         let reply = cx.reply.out.len().saturating_sub(start) + cx.session.string_bytes_after(start);
@@ -139,7 +142,7 @@ fn watched_key_expired(cx: &mut Cx<'_>) -> bool {
     cx.session.watched().iter().any(|(db, key)| cx.keys.is_expired_in(*db, key))
 }
 
-/// Removes the client from the side tables of the keys it watches. Requires: their slots are locked.
+/// Removes the client from the watcher lists of the keys it watches. Requires: their slots are locked.
 fn forget_watched(cx: &mut Cx<'_>) {
     let id = cx.session.id();
     for (db, key) in cx.server.data.watches().forget(cx.session) {
@@ -158,7 +161,8 @@ fn watch(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         // Removes the key if it has expired. This must not count as a change later.
         cx.keys.exists(key);
         let is_new = cx.keys.watch(key, id);
-        // The client may already be in the side table, because `unwatch` skips slots that a script holds.
+        // The key may still list this client from an earlier WATCH, because `unwatch` skips slots that a script has
+        // locked. So check the session's own list too.
         if is_new || !cx.session.watched().iter().any(|(other_db, other)| *other_db == db && **other == *key)
         {
             cx.session.watch(key);

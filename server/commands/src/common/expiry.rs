@@ -84,7 +84,8 @@ impl<'a> ExpiryOption<'a> {
     ) -> HandlerResult {
         *self = match (ExpiryUnit::of(word), *self) {
             (Some(unit), ExpiryOption::Missing) => ExpiryOption::Time(unit, args.bytes()?),
-            // If a time is repeated, a stock master replaces only the last one with PXAT.
+            // Accept mixed units from the master or the AOF: if a client repeats the option, Redis rewrites only the
+            // last occurrence as PXAT.
             (Some(unit), ExpiryOption::Time(earlier, _)) if unit == earlier || cx.session.must_obey() => {
                 ExpiryOption::Time(unit, args.bytes()?)
             }

@@ -1,4 +1,4 @@
-//! Logs a write in another form, if some stock replicas would refuse the command as it was sent.
+//! Rewrites a command for the write log if some Redis or Valkey replicas would reject it in its original form.
 
 use super::prelude::*;
 use keyspace::types::number::{append_double, parse_double_bound};

@@ -132,7 +132,7 @@ pub(super) fn admit(
     if batch.writes_paused
         && let Some(outcome) = pause(batch, session, &found)
     {
-        // The hold is released slightly after REPLICAOF, and the master's commands must not fail in between.
+        // The write pause ends slightly after REPLICAOF, and the new master's commands must not fail in between.
         let can_fail = !session.is(SessionFlags::MASTER) && can_grow_log(session, &found);
         return Break(match server.data.holds().overdue().filter(|_| can_fail) {
             Some(wait) => executor.refuse(session, Some(command), &held_too_long(wait), out),
@@ -141,7 +141,8 @@ pub(super) fn admit(
     }
     if command.spec.flags.intersects(Flags::RUNS_SCRIPT | Flags::RUNS_QUEUE | Flags::EXCLUSIVE) {
         if session.thread() != 0 && calls_library_with_state(&server.scripts, session, command, argv) {
-            // The client cannot move to the first thread while a slow script is running.
+            // Libraries that keep state run only on the first IO thread, and the client cannot move there while a slow
+            // script is running.
             return Break(match server.data.busy().is_any() {
                 true => executor.refuse(session, Some(command), &server.data.busy().refusal(), out),
                 false => Outcome::NeedsFirstThread,
@@ -164,15 +165,17 @@ pub(super) fn admit(
     Continue(found)
 }
 
-/// Whether a command that has passed its checks still needs memory below the limit. The writes of a script would fail, and a
-/// restore would use up its allowance.
+/// Whether a command that has passed its checks should still wait for pending compression to free memory. Otherwise, a
+/// script's writes would fail with OOM, and a backup restore would use up the amount by which it may exceed
+/// `maxmemory`.
 #[inline]
 fn needs_room(session: &Session, found: &ResolvedCommand, is_out_of_memory: bool) -> bool {
     is_out_of_memory && found.flags.contains(Flags::RUNS_SCRIPT) && !found.flags.contains(Flags::READONLY)
         || session.is(SessionFlags::RESTORES) && found.flags.contains(Flags::DENYOOM)
 }
 
-/// Whether a command that lacks memory gets another attempt. Compression may also have freed memory since the check.
+/// Whether to retry a command that failed with OOM, because value compression is about to free memory or has done so
+/// since the check.
 #[cold]
 fn may_fit_after_compression(data: &store::Dataset) -> bool {
     data.keyspace().compression().is_on() && (data.is_compression_pending() || !data.exceeds_memory_limit())
@@ -258,8 +261,8 @@ pub(super) fn trim_tracked(server: &Server, batch: &Batch, session: &mut Session
     }
 }
 
-/// Whether a command gets no answer during a [stall](node). Operators can still log in, inspect the node and
-/// repair it.
+/// Whether a command goes unanswered during a [stall](node), a period in which the node cannot serve requests.
+/// Operators can still log in, inspect the node and repair it.
 #[cold]
 fn is_stalled(batch: &Batch, session: &Session, found: &ResolvedCommand) -> bool {
     if session.is(SessionFlags::SENTINEL) {
@@ -293,7 +296,8 @@ pub(super) fn pause(batch: &Batch, session: &Session, found: &ResolvedCommand) -
         _ if session.is_any(SessionFlags::AOF_REPLAY | SessionFlags::REPLICA) => None,
         PauseScope::All => Some(Outcome::Postponed),
         _ if can_grow_log(session, found) => Some(Outcome::Postponed),
-        // Not `Postponed`: a read must not also wait for holds that only pause writes.
+        // Use `Stalled` rather than `Postponed`, so that a read resumes as soon as keys can be read, even if writes are
+        // still paused.
         PauseScope::Keys if shows_data(found.command) => Some(Outcome::Stalled),
         PauseScope::Keys | PauseScope::Writes => None,
     }

@@ -30,7 +30,7 @@ bitflags::bitflags! {
         const LOADING = 1 << 6;
         /// A slow script is running, and this batch cannot wait for it.
         const BUSY = 1 << 7;
-        /// This master is handing slots over.
+        /// This master has paused commands on some slots while it transfers them to another master.
         const HOLDS_SLOTS = 1 << 8;
     }
 }
@@ -41,7 +41,8 @@ bitflags::bitflags! {
 pub struct Batch {
     /// The time of the latest command.
     pub now_ms: i64,
-    /// The same moment on the wall clock, for anything but data. `now_ms` follows the [`data_clock`].
+    /// The same moment on the wall clock. Data, such as key expiry, uses `now_ms` instead, which follows the
+    /// [`data_clock`].
     pub real_ms: i64,
     pub settings: Arc<Settings>,
     /// `None` outside cluster mode.
@@ -55,11 +56,11 @@ pub struct Batch {
     pub writes_paused: bool,
     /// Which commands must wait.
     pub(super) paused: PauseScope,
-    /// Set on a synchronous master, see [`Commits::term`](store::Commits::term).
+    /// Set if this node is a master with synchronous replication. See [`Commits::term`](store::Commits::term).
     pub commit_term: Option<u32>,
-    /// The level of service when this batch began. A stall can make commands wait.
+    /// Whether the node is serving normally, or has stalled and makes commands wait.
     pub service: ServiceLevel,
-    /// How many calls may be timed together.
+    /// The maximum number of consecutive calls that may share one duration measurement.
     pub(super) run_calls: u32,
     /// A snapshot is running, so locking a slot for a write can take long.
     pub(super) has_snapshot: bool,
@@ -165,7 +166,8 @@ impl Batch {
         self.conditions.intersects(conditions)
     }
 
-    /// Refreshes the pause state, which includes waiting for a lease or for a stall to end.
+    /// Refreshes which commands must wait. Besides explicit pauses, this covers an expired write lease and a stalled
+    /// node.
     pub fn update_pauses(&mut self, server: &Server) {
         self.paused = server.data.paused();
         self.writes_paused = self.paused >= PauseScope::Writes;

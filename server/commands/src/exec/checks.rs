@@ -31,7 +31,7 @@ pub(crate) struct CheckContext<'a> {
     pub asking: bool,
     /// Invalidation messages for evicted keys.
     pub evicted: Cell<Option<Box<Invalidations>>>,
-    /// Eviction could not free enough memory. Scripts need this.
+    /// Set if eviction could not free enough memory. A script uses this to decide whether its writes are allowed.
     pub is_out_of_memory: Cell<bool>,
 }
 
@@ -267,7 +267,7 @@ fn enough_memory(c: &CheckContext<'_>) -> Result<(), ReplyError> {
         c.evicted.set(Some(Box::new(evicted)));
     }
     c.is_out_of_memory.set(out_of_memory);
-    // Queued commands use memory, whatever they do later.
+    // Queuing a command in MULTI takes memory, so it fails even without `DENYOOM`.
     let is_queued = queue::takes(c.session, c.command);
     if out_of_memory && (is_queued || c.does(Flags::DENYOOM)) && !c.batch.role_is_replica {
         return Err(ReplyError::OOM);

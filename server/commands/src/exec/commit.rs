@@ -1,5 +1,6 @@
 //! Determines which writes a command's reply and messages reveal, so that this output can be held until those writes
-//! are [committed](store).
+//! are [committed](store), that is, acknowledged by the synchronous replicas. A *ticket* is the log offset that must be
+//! committed before the output is sent.
 
 use super::Cx;
 use command_table::{Command, Flags};

@@ -34,7 +34,7 @@ pub(crate) struct Cx<'a> {
     pub reply: Reply<'a>,
     pub command: &'static Command,
     pub argv: Argv<'a>,
-    /// `Some` if the command has exclusive access.
+    /// `Some` if the command has exclusive access, which means that no other IO thread is running commands.
     pub exclusive: Option<&'a mut (dyn ExclusiveAccess + 'a)>,
     /// The client must wait. Its reply comes later.
     pub wait: Option<Wait>,
@@ -90,7 +90,8 @@ impl<'a> Cx<'a> {
         }
     }
 
-    /// Returns the time of the command on the wall clock, for anything but data. `now_ms` follows the [`data_clock`].
+    /// Returns the command's time on the wall clock. Data, such as key expiry, uses `now_ms` instead, which follows the
+    /// [`data_clock`].
     pub(crate) fn real_ms(&self) -> i64 {
         self.now_ms - data_clock::offset_ms()
     }
@@ -132,7 +133,8 @@ impl<'a> Cx<'a> {
         !self.in_transaction && self.takes_compressed_strings()
     }
 
-    /// Like [`Cx::can_send_directly`], for compressed strings. An edit never has to copy them, so transactions send them, too.
+    /// Like [`Cx::can_send_directly`], for compressed strings. These can also be sent directly from a transaction,
+    /// because a reply's reference to one never forces a later write to make a copy.
     pub(crate) fn takes_compressed_strings(&self) -> bool {
         const OTHERS: SessionFlags = SessionFlags::MASTER
             .union(SessionFlags::REPLICA)

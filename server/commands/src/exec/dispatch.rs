@@ -1,4 +1,5 @@
-//! Runs a command that has been admitted: locks its slots, calls it, and publishes its effects.
+//! Runs a command that has passed its checks: locks its slots, calls its handler, and publishes its effects (write log
+//! entries, messages and invalidations).
 
 use super::admission::{ResolvedCommand, admit, pause, trim_tracked};
 use super::batch::may_write;
@@ -77,7 +78,8 @@ pub enum Outcome {
     /// The command must be called again when another thread has cleared the indexing backlog of the index that it
     /// searches. It has not changed anything.
     Backlog,
-    /// The command must be called again when compression has freed memory, or cannot. It has not changed anything.
+    /// The command lacks memory. It must be called again when value compression has freed some, or has nothing left to
+    /// compress. It has not changed anything.
     Compression,
 }
 
@@ -253,7 +255,8 @@ impl Executor {
         let logged = batch.logged && is_own && !batch.role_is_replica;
         self.effects.begin(logged);
         let is_exclusive = exclusive.is_some();
-        // A transaction with exclusive access can create the first index.
+        // Record the writer for search indexing. With exclusive access, do so even if no index exists yet, because a
+        // transaction can create the first one.
         if is_exclusive || self.server.data.indexes().is_any() {
             self.effects.note_writer(session);
         }
@@ -273,12 +276,14 @@ impl Executor {
         };
         let Ok(guards) = locked else {
             if session.is(SessionFlags::MASTER) {
-                // Commands of the master cannot fail. With exclusive access, they wait for the script.
+                // A slow script has locked the slot. The master's commands must not fail with BUSY, so retry with
+                // exclusive access, which waits for the script to end.
                 return Outcome::NeedsExclusive;
             }
             return self.refuse(session, Some(command), &self.server.data.busy().refusal(), out);
         };
-        // The command takes effect now, with its slots locked.
+        // The command takes effect only once its slots are locked. If time has passed, refresh the clock and check for
+        // a new pause.
         if clock::has_waited() {
             read_clock(&self.server, &mut self.timer, batch);
             if batch.writes_paused

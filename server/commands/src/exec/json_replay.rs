@@ -1,7 +1,8 @@
 //! Determines [which server logged](persistence::json_writers) each JSON write in the AOF, so that it is replayed with
 //! that server's semantics.
 //!
-//! If the writer is not certain, the loader makes up to three [attempts](ReplayAttempt).
+//! Annotations in the AOF can record the writer of the commands before them. The *tail* is the final part, whose writer
+//! is not recorded. If the tail's writer is not certain, the loader makes up to three [attempts](ReplayAttempt).
 
 use command_table::Command;
 use config::Identity;
@@ -30,7 +31,8 @@ pub(super) struct JsonReplay {
     /// Whether `boundaries` is complete, rather than limited to the part replayed so far. The rest of the AOF is
     /// scanned at the first JSON write.
     has_searched: bool,
-    /// The current attempt, followed by the remaining ones. Empty until the tail has a JSON write without a mark.
+    /// The current attempt, followed by the remaining ones. Empty until the tail has a JSON write that is not marked
+    /// with its semantics.
     attempts: Vec<ReplayAttempt>,
     progress: Progress,
 }
@@ -158,7 +160,8 @@ impl JsonReplay {
         if matches!(attempt, ReplayAttempt::Lenient(_)) || failure.is_none() && !evidence.contradicts_writer {
             return Ok(());
         }
-        // Valkey does log writes with an undefined result, which Balas refuses to replay.
+        // A failed write rules out Redis as the writer, but not Valkey: Valkey logs some writes with an undefined
+        // result, which Balas refuses to replay.
         self.progress.is_ruled_out = evidence.contradicts_writer || attempt.rules() == JsonSemantics::Redis;
         let (command, error) = match failure {
             Some(failure) => {

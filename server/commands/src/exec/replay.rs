@@ -1,4 +1,6 @@
-//! Loading the dataset: the AOF, by running its commands, or an RDB file.
+//! Loads the dataset from an RDB file, or from the AOF by replaying its commands.
+//!
+//! A *seal* is an annotation in the AOF that records the replication offset and a checksum.
 
 use super::json_replay::JsonReplay;
 use crate::exec::{Batch, Executor, Invocation, Outcome, Replies, SpecialAccess};
@@ -84,7 +86,7 @@ impl<'a, S: Storage> Loader<'a, S> {
         })
     }
 
-    /// Loads the files of an AOF. Returns the last seal, and whether it is in the last increment.
+    /// Loads the files of an AOF. Returns the last seal, and whether it is in the last INCR file.
     fn load_files(&self, files: &[PlannedFile]) -> Result<(Option<Seal>, bool), LoadError> {
         let (mut seal, mut is_in_last_file) = (None, false);
         for file in files {
@@ -120,7 +122,8 @@ impl<'a, S: Storage> Loader<'a, S> {
                 path.display()
             ));
         }
-        // Preserved files are hard links, so the loaded increment must not change.
+        // Start a new INCR file. The preserved files are hard links, so appending to the loaded file would change them
+        // too.
         writer.rotate(None)?;
         writer.write(note.as_bytes())?;
         writer.sync()
@@ -397,7 +400,8 @@ impl<'a, S: Storage> Loader<'a, S> {
         let (replid, offset) = loaded.replication.point().filter(|(id, _)| id.len() == 40)?;
         let position = Position { replid, offset, stream_db: loaded.replication.stream_db };
         self.server.data.resume_history(self.server.gate.enter_exclusive().proof(), &position, true);
-        // Nodes that continue from this offset still have the expired keys, so their deletion is logged.
+        // Loading skipped the expired keys, but replicas that resume from this offset still have them, so log their
+        // deletion.
         self.server.data.log_own(self.sole, loaded.expired.iter().map(|(db, key)| (*db, [&b"DEL"[..], key])));
         Some(position)
     }
@@ -427,8 +431,8 @@ fn has_external_effects(command: &Command) -> bool {
     is_admin && command.full_name != "cluster|syncslots" || command.full_name == "migrate"
 }
 
-/// Logs a command that failed because of the dataset's state, as any server would, and returns an error for other
-/// failures.
+/// Handles a command that failed during replay. If the cause is the dataset's state, logs a warning and continues, as
+/// Redis does. Any other failure is an error.
 ///
 /// State errors can occur in an intact AOF: it lacks writes that a script excluded with `redis.set_repl`, and a
 /// writable replica's own writes can conflict with its master's.

@@ -118,7 +118,8 @@ impl Timer {
     /// As [`Timer::assign`], for a command without a slot.
     pub(super) fn assign_to_no_slot(&mut self) {
         self.unassigned_nanos = 0;
-        // A command that was refused or queued has no call of its own.
+        // A refused or queued command adds no call to the run, so it must not overwrite the previous call's
+        // attribution.
         if self.run.is_some_and(|(_, calls)| self.owners[calls as usize - 1] == SlotAttribution::Unknown) {
             self.set_owner(SlotAttribution::NoSlot);
         }

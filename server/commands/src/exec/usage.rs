@@ -36,7 +36,7 @@ impl CommandSizes {
 }
 
 impl Executor {
-    /// Records a command of a connection that has just been executed. Only needed if its sizes reach
+    /// Records a client command that has just been executed. Only needed if its request and reply sizes reach
     /// [`Settings::recorded_from_bytes`](config::Settings::recorded_from_bytes).
     ///
     /// Requires: the session has no pending [`ConnRequest`], and is not the master link.
@@ -50,7 +50,8 @@ impl Executor {
         outcome: &Outcome,
     ) {
         match (outcome, invocation.slot, session.last_command()) {
-            // A small command gets here only if slots are counted.
+            // There is no need to check that slot statistics are enabled: otherwise, this function is not called for a
+            // small command.
             (Outcome::Done, Some(slot), Some(command))
                 if command.one_key_first && sizes.total() < batch.settings.large_command_bytes =>
             {

@@ -23,8 +23,8 @@ use std::time::Duration;
 /// drops a key if its clock plus the TTL overflows.
 const VERY_LATE_MS: i64 = i64::MAX / 2;
 
-/// The RDB dialects to try, in order, for a value that not all servers can read. The target's version is unknown, so
-/// MIGRATE retries until one is accepted.
+/// The RDB dialects (the format variants of Redis and Valkey versions) to try, in order, for a value that not all
+/// servers can read. The target's version is unknown, so MIGRATE retries until one is accepted.
 const CANDIDATE_DIALECTS: [Dialect; 3] = [Dialect::Redis88, Dialect::Redis74, Dialect::Valkey9];
 
 fn dump_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -96,7 +96,8 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let at_ms = match ttl_ms {
         0 => None,
         ttl_ms if o.absolute => Some(ttl_ms),
-        // MIGRATE of Redis sends a time that overflows here if a key has the latest possible expiry.
+        // Saturate, because for a key with the latest possible expiry, Redis' MIGRATE sends a TTL that would overflow
+        // here.
         ttl_ms => Some(cx.now_ms.saturating_add(ttl_ms)),
     };
     cx.keys.effects().note_copy();
@@ -206,7 +207,7 @@ impl<'a> Migration<'a> {
         Ok(Migration { host, port, db, timeout, copy, replace, auth, keys })
     }
 
-    /// Returns `None` if the target refuses INFO.
+    /// Determines the target's dialect from the version in its INFO reply. Returns `None` if the target refuses INFO.
     fn ask_dialect(&self, peer: &mut Peer<'_>) -> io::Result<Option<Dialect>> {
         if !self.auth.is_empty() {
             peer.ask(&[&[&b"AUTH"[..]], &self.auth[..]].concat())?;
@@ -390,8 +391,8 @@ fn migrate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 /// Sends the keys and reads the replies. Deletes the keys that the target has accepted, unless COPY is given.
-/// The outer error means that the connection failed before any key was deleted: it says while "writing" or
-/// "reading".
+/// The outer error means that the connection failed before any key was deleted. Its value is the operation that failed:
+/// "writing" or "reading".
 fn transfer(
     cx: &mut Cx<'_>,
     migration: &Migration<'_>,

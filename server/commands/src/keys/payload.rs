@@ -1,4 +1,4 @@
-//! The payload of RESTORE: decodes it in any dialect, and logs it in one that all replicas can read.
+//! Decodes RESTORE payloads from any Redis or Valkey version, and logs them in a format that all replicas can read.
 
 use crate::common::prelude::*;
 use crate::common::room::MemoryCheck;

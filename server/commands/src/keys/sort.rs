@@ -1,6 +1,7 @@
 //! SORT and SORT_RO.
 //!
-//! With BY or GET, it reads keys whose names depend on the elements. This requires exclusive access.
+//! With BY or GET, these commands read keys whose names depend on the elements. Those keys cannot be locked in advance,
+//! so the command needs exclusive access.
 
 use crate::common::portable::{is_unusual_number, log_contents};
 use crate::common::prelude::*;
@@ -280,8 +281,8 @@ fn elements(cx: &mut Cx<'_>, key: &[u8], options: &Options<'_>) -> Result<Packed
     }
 }
 
-/// Converts the first eight bytes of a text to a number that compares in the same way. It decides most
-/// comparisons.
+/// Converts the first eight bytes of a string to an integer with the same ordering. Comparing these integers is enough
+/// to order most pairs of strings.
 fn prefix(text: &[u8]) -> u64 {
     let mut bytes = [0; 8];
     let len = text.len().min(8);
@@ -348,8 +349,8 @@ fn ordered_bits(number: f64) -> u64 {
     if number < 0.0 { !bits } else { bits | 1 << 63 }
 }
 
-/// Returns the indices of the wanted elements, ordered by their text or by the text that BY refers to.
-/// Elements without one come first.
+/// Returns the indices of the wanted elements, ordered by their text or by the value that BY refers to. Elements whose
+/// BY value is missing come first.
 fn by_text(
     cx: &mut Cx<'_>,
     texts: &PackedStrings,
@@ -493,7 +494,7 @@ fn sort_ro(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     sort_generic(cx, args, false)
 }
 
-/// Finds the key after STORE. The last STORE counts.
+/// Finds the key after STORE. If STORE is repeated, the last one wins.
 fn stored_key(argv: Argv<'_>, f: &mut dyn FnMut(usize, KeyFlags)) {
     let mut at = 2;
     let mut found = None;

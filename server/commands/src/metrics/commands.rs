@@ -104,7 +104,7 @@ impl CommandCalls {
 }
 
 impl Latency {
-    /// Returns the commands that have run with `latency-tracking`.
+    /// Returns the statistics of each command that has run while `latency-tracking` was on.
     pub fn all(source: &Source<'_>) -> Vec<Latency> {
         let stats = &source.server.stats;
         let of_command = |command: &'static Command| {

@@ -26,7 +26,7 @@ macro_rules! metrics {
     )*) => {$(
         $(#[doc = $doc])*
         #[derive(serde::Serialize)]
-        #[allow(unreachable_pub, reason = "only the groups within `Figures` leave the crate")]
+        #[allow(unreachable_pub, reason = "only the groups within `Metrics` leave the crate")]
         pub struct $group {
             $($(#[doc = $help])* $(#[serde($($serde)*)])? pub $name: $type,)*
         }

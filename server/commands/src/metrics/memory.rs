@@ -217,7 +217,8 @@ impl Usage {
         self.resident as i64 - self.used as i64
     }
 
-    /// Clamped to 0, because allocated memory is not resident until it is written. The ratio is therefore at least 1.
+    /// Returns the allocator's resident memory minus the allocated memory, or 0 if that is negative. It can be negative
+    /// because allocated memory is not resident until it is written.
     pub(crate) fn allocator_fragmentation_bytes(&self) -> i64 {
         self.allocator_resident.saturating_sub(self.used) as i64
     }

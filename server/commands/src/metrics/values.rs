@@ -37,7 +37,7 @@ impl<const DECIMALS: usize> RowValue for Decimal<DECIMALS> {
     }
 }
 
-/// A number that is shown as in `12.50%`.
+/// A percentage, formatted like `12.50%`.
 #[derive(Clone, Copy, Serialize)]
 pub struct Percent(pub f64);
 
@@ -47,7 +47,7 @@ impl Display for Percent {
     }
 }
 
-/// Bytes that are shown as in `894.89K`, with the largest unit that gives 1 or more.
+/// A size in bytes, formatted like `894.89K` with the largest unit that gives a value of at least 1.
 #[derive(Clone, Copy)]
 pub struct HumanBytes(pub u64);
 

@@ -115,12 +115,14 @@ fn must_run_alone(cx: &Cx<'_>, task: &ScriptCall<'_>) -> bool {
         // The user of a debugger can run any command.
         _ if cx.session.debugger().is_some() => true,
         KeyReach::Everything => true,
-        // This needs a key: other clients detect a slow script through the slot locks that it holds.
+        // A script can run concurrently only if it declares a key, because other clients detect a slow script through
+        // the slot locks that it holds.
         KeyReach::DeclaredKeys if !task.keys.is_empty() => false,
         KeyReach::NamedKeys if is_confined_to_slot(cx, task) => false,
         KeyReach::DeclaredKeys | KeyReach::NamedKeys => {
             let has_other_threads = cx.server.gate.threads() > 1;
-            // With several threads, this is counted when the script gets exclusive access.
+            // Count the need for exclusive access here only if there is a single thread. With several, it is counted
+            // when the access is granted.
             cx.stats.exclusive_needs.add(u64::from(!has_other_threads));
             has_other_threads
         }
@@ -381,7 +383,8 @@ impl<'r, 'c> ScriptRun<'r, 'c> {
             flags: command.spec.flags,
             argv,
             target: SlotTarget::Keys,
-            // If the declared slot is being imported, the client has sent ASKING. Otherwise, the script would not run.
+            // Assume ASKING for the declared slot: if that slot is being imported, the script could only have started
+            // after ASKING.
             asking: in_slot || self.cx.session.is(SessionFlags::ASKING),
             evicted: Default::default(),
             is_out_of_memory: Default::default(),

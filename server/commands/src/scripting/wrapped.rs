@@ -1,4 +1,5 @@
-//! Runs the [wrapped commands](persistence::aof::wrapped) of the AOF and of the master, without Lua.
+//! Runs [wrapped commands](persistence::aof::wrapped) from the AOF or the master, without Lua. These are commands
+//! logged inside an EVAL, so that servers that do not support them ignore the error.
 
 use crate::common::prelude::*;
 use crate::exec::call;
@@ -14,8 +15,8 @@ pub(super) fn run(cx: &mut Cx<'_>, plan: WrappedCommand) -> HandlerResult {
     };
     cx.keys.effects().keep_out_of_log();
     cx.reply.null();
-    // The wrapper ignores errors so that servers without these commands can skip them. Balas must support them, so only
-    // state errors are ignored.
+    // The wrapper script ignores all errors, so that servers without these commands can skip them. Balas has the
+    // commands, so it ignores only errors caused by the dataset's state.
     result.or_else(|error| if error.kind() == ErrorKind::State { Ok(()) } else { Err(error) })
 }
 

@@ -119,7 +119,7 @@ fn read_cursor(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let query = cursor_query(cx, args)?;
     let user = owner(cx);
     let resp = cx.reply.resp;
-    // Clients repeat the options of WITHCURSOR.
+    // Accept and ignore MAXIDLE, because some clients repeat the WITHCURSOR options here.
     if args.flag("MAXIDLE") {
         args.u64()?;
     }

@@ -1,4 +1,5 @@
-//! Applies changes to the index catalog: immediately, or in a cluster when it is this node's turn among the masters.
+//! Applies changes to the index catalog, which holds index definitions, aliases and word lists. In a cluster, a change
+//! first waits for this node's *turn*, a temporary lock granted by a majority of the masters.
 
 use super::common::{merge, unknown_index};
 use super::permissions::{self, IndexOperation};
@@ -32,7 +33,8 @@ pub(super) fn change(
     // later.
     if !cx.may_wait() || !cx.server.searches.has_other_masters() {
         let (mut edits, count) = edit(&set)?;
-        // Drop unchanged parts of word lists. Only a change coordinated with other masters must rewrite them.
+        // Skip records that would not change, such as untouched parts of a word list. Only a change coordinated with
+        // other masters must rewrite them.
         edits.retain(|(kind, name, words)| {
             *kind == Kind::Alias || set.catalog.get(*kind, name).is_none_or(|own| own.words != *words)
         });

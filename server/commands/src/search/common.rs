@@ -155,7 +155,7 @@ fn slow_log_entry(cx: &Cx<'_>) -> Option<impl FnOnce() + Send + use<>> {
     })
 }
 
-/// Merges records into the catalog, and logs those that were new, in a form that stock servers ignore.
+/// Merges records into the index catalog, and logs the new ones in a form that Redis and Valkey ignore.
 pub(super) fn merge(cx: &mut Cx<'_>, records: Catalog) {
     let taken = cx.server.data.merge_indexes(records);
     if !taken.is_empty() {

@@ -1,4 +1,5 @@
-//! The commands that read an index, except for aggregations. Other threads run them, except in a transaction or script.
+//! The commands that read an index, other than aggregations. They run on search threads, unless a transaction or script
+//! calls them.
 
 use super::aggregations::{hybrid_query, reply_hybrid};
 use super::common::{find, query, query_of, refusal, run};

@@ -75,7 +75,8 @@ impl<'k> Source<'k> {
         };
     }
 
-    /// Like [`Source::each`], for members that `show` looks up in `other`. Prefetches their memory there.
+    /// Like [`Source::each`], but for a `show` that looks each member up in `other`. Prefetches the memory that those
+    /// lookups will read.
     pub(super) fn each_for_lookup(
         self,
         other: Option<Source<'_>>,

@@ -117,7 +117,7 @@ pub(super) fn log_times<'n, T: FieldExpiryCommands>(
     );
 }
 
-/// Logs the expiry of each field of a key that has one.
+/// Logs the expiry times of all expiring fields of a key.
 pub(super) fn log_all_times<T: FieldExpiryCommands>(cx: &mut Cx<'_>, key: &[u8]) {
     let Some(timed) = cx.keys.held(key).and_then(Entry::timed_fields) else { return };
     let mut by_time = BTreeMap::<_, Vec<_>>::new();

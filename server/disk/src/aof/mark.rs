@@ -1,7 +1,7 @@
 //! The sync mark: the file `replication-PORT.synced`, which records how much of the AOF has been synced.
 //!
-//! An AOF that was truncated right after a seal looks complete. A node that guarantees complete files to its
-//! synchronous shard therefore stores their length separately.
+//! An AOF that was truncated right after a checksum annotation (a *seal*) looks complete. With synchronous replication,
+//! a restarted node must know whether its files hold every acknowledged write, so it stores their length separately.
 //!
 //! **Invariant:** while the mark is maintained, it is written after each AOF sync and before the writes are
 //! acknowledged. The mark itself is synced only once per second, because an extra sync would double the latency of each
@@ -31,7 +31,7 @@ struct State {
 /// The end of the synced part of the AOF.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 struct SyncedPosition {
-    /// The sequence number of the last increment.
+    /// The sequence number of the last INCR file.
     increment: u64,
     bytes: u64,
 }
@@ -48,7 +48,7 @@ impl SyncMark {
     /// Empties the mark, so that the AOF is treated as truncated even after a repair. After a power failure, the damage
     /// may lie beyond the marked length.
     pub fn note_damage(settings: &Settings) {
-        // Most nodes have no mark.
+        // Ignore errors, because most nodes have no mark file.
         let _ =
             File::options().write(true).truncate(true).open(path(settings)).and_then(|file| file.sync_all());
     }

@@ -1,4 +1,6 @@
 //! AOF rewrites: when they start, and how they run. Switching the AOF on and off.
+//!
+//! The AOF consists of a *base* file with a snapshot, and *increments* (INCR files in Redis) with the later writes.
 
 use super::rewrite_state::RewritePhase;
 use super::seal::SealWriter;
@@ -103,7 +105,7 @@ impl Aof {
 
     /// Whether another snapshot must end before a rewrite can start.
     fn must_wait(&self) -> bool {
-        // A cancelled rewrite ends immediately.
+        // If a rewrite is still running, it has been canceled and is about to end, so it does not count.
         !self.rewrite.is_running() && self.snapshots.is_busy_or_saving()
     }
 
@@ -142,7 +144,7 @@ impl Aof {
             let is_wanted = || self.rewrite.is_wanted(number);
             let mut base = self.snapshots.take(&format, is_wanted, |()| writer.create_base(), |_| Ok(()))?;
             base.sync()?;
-            // `switch_on` needs the same files. It cancels this rewrite while it holds this lock.
+            // Take the lock, because `switch_on` needs the same files and cancels this rewrite under that lock.
             let _core = self.core.lock();
             if !is_wanted() {
                 return Err(io::ErrorKind::Interrupted.into());
@@ -206,7 +208,7 @@ impl Aof {
         let core = locked.as_mut().expect("the file is closed only with `lock_idle`");
         core.writer.end_switch(switch);
         core.gets_new_base = false;
-        // The last seal's checksum covers the old files, so a new seal is needed.
+        // The last checksum annotation (seal) covers the old files, so a new one is needed.
         core.sealer = SealWriter::default();
         let removed = removed?;
         log::notice("Background AOF rewrite terminated with success");
@@ -237,7 +239,7 @@ impl Aof {
         self.mark.advance(&core.writer);
         self.write_wakeup.notify();
         self.waits_for_base.store(false, Ordering::Relaxed);
-        // WAITAOF waits for the first base.
+        // Wake the clients in WAITAOF, which cannot complete before the first base exists.
         self.mailboxes.post_all(|| Mail::LogMoved);
         Ok(())
     }
@@ -288,7 +290,8 @@ impl Aof {
         let Some(core) = locked.as_mut().filter(is_appending) else { return link() };
         core.drain(self)?;
         let linked = link()?;
-        // The base of a running rewrite would replace the increment that ends here.
+        // Cancel any running rewrite. Its base would replace the increment that ends here, although the base lacks that
+        // increment's writes.
         self.rewrite.cancel();
         self.switch_files(|| core.writer.rotate(None))?;
         self.data.log().forget_db();

@@ -20,7 +20,7 @@ use store::{History, Position};
 const REPLID_LEN: usize = 40;
 const CHECKSUM_LEN: usize = 8;
 
-/// Writes the seals of the current increment.
+/// Writes the seals of the current INCR file.
 #[derive(Default)]
 pub(super) struct SealWriter {
     last: Option<WrittenSeal>,
@@ -49,8 +49,8 @@ impl SealWriter {
 
     /// Writes whole commands that end at `offset` of the log, with a seal if one is needed.
     ///
-    /// Requires: the commands were read from the log before this call. A newer ID is valid for old offsets, but an
-    /// older one is not valid for new ones.
+    /// Requires: the commands were read from the log before this call, which reads the replication ID. The order
+    /// matters because a newer ID is valid for old offsets, but an older ID is not valid for new ones.
     pub(super) fn write(
         &mut self,
         writer: &mut AofWriter<Disk>,
@@ -163,7 +163,8 @@ impl Seal {
         self.quiet_from = None;
     }
 
-    /// Returns the part of the stream before this seal that has only pings and Pub/Sub messages.
+    /// Returns the range of offsets just before this seal in which the replication stream has only pings and Pub/Sub
+    /// messages.
     pub fn quiet(&self) -> Range<u64> {
         self.quiet_from.unwrap_or(self.position.offset)..self.position.offset
     }

@@ -1,4 +1,6 @@
-//! Writing the log to the file, and syncing it.
+//! Copies the write log to the append-only file, and syncs the file.
+//!
+//! A *seal* is an annotation that follows written commands, and records their replication offset and a checksum.
 
 use super::seal::SealWriter;
 use super::{Aof, aof_names};
@@ -100,8 +102,8 @@ enum WriteStepResult {
 }
 
 impl Aof {
-    /// Returns the first command of a new file. An AOF starts in database 0, but the master's stream may have
-    /// selected another one before.
+    /// Returns the SELECT command with which a new file must begin, if any. An AOF starts in database 0, but the
+    /// master's replication stream may already have selected another database.
     pub(super) fn select_of_stream(&self) -> Vec<u8> {
         let db = self.data.history().stream_db();
         let mut select = Vec::new();
@@ -246,7 +248,7 @@ impl Aof {
         let now = clock::monotonic();
         let end = self.data.log().end();
         if core.syncing_since.is_some() {
-            // The write can take as long as the sync.
+            // The write can block until the sync ends, so let replies be sent without waiting for it.
             core.give_slack(self);
         }
         let mut result =
@@ -254,7 +256,8 @@ impl Aof {
         if result.is_ok() && syncs_itself && !self.avoids_syncs(&settings) && !core.is_synced() {
             result = core.sync(self).inspect_err(|error| self.failed(SYNC_FAILED, error));
         }
-        // Entries that are only for replicas need no sync, but clients may wait for them.
+        // Log entries meant only for replicas never reach the file. Advance the synced offset past them, because
+        // clients may be waiting for it.
         if result.is_ok() && core.is_synced() && self.synced_offset() < Some(core.written_offset) {
             core.synced(self, core.written_offset);
         }
@@ -404,7 +407,8 @@ impl OpenAof {
     }
 
     /// Whether the file needs a seal even without new commands. Pings and Pub/Sub messages advance the offset too, so a
-    /// seal is written for every half backlog of them. This keeps a partial resync possible after a crash.
+    /// seal is written whenever they add up to half the backlog size. This keeps a partial resync possible after a
+    /// crash.
     fn needs_seal(&self, aof: &Aof) -> bool {
         let history = aof.data.history();
         let most_bytes = (aof.config.settings().repl_backlog_bytes / 2).clamp(256 << 10, 8 << 20);
@@ -469,7 +473,7 @@ impl OpenAof {
         true
     }
 
-    /// Reports a slow sync whenever Redis would stop postponing its writes.
+    /// Counts and logs a sync that is still running `MAX_SLACK` after a write, as Redis does.
     fn note_delay(&mut self, aof: &Aof, now: Instant) {
         if self.delayed_since.take_if(|since| now.saturating_duration_since(*since) >= MAX_SLACK).is_some() {
             aof.delayed_syncs.fetch_add(1, Ordering::Relaxed);
@@ -523,11 +527,12 @@ impl OpenAof {
         aof.mark.advance(&self.writer);
         aof.set_synced(offset);
         aof.note_progress();
-        // Even if no reply waits, clients may wait for the sync with WAITAOF.
+        // Always wake the IO threads: even if no reply is held back, clients in WAITAOF may be waiting for this sync.
         let _is_awaited = aof.open_reply_gate(&aof.config.settings_shared(), Some(self));
         aof.mailboxes.post_all(|| Mail::LogMoved);
         let (lock, ended) = &aof.sync_ended;
-        // Taking the lock prevents a lost wakeup: any thread that saw the gate closed is now waiting.
+        // Taking the lock prevents a lost wakeup: any thread in `pause_for_sync` that saw the old offset is now
+        // waiting.
         drop(lock.lock());
         ended.notify_all();
     }
@@ -557,7 +562,7 @@ impl Aof {
         if self.saves.aof_failed(error) {
             log::warning(&format!("{what}: {}", strerror(error)));
             self.make_room_after(error);
-            // Clients that only read do not wait for the disk any more.
+            // Wake the IO threads, because replies to reads do not wait for a failed AOF.
             self.mailboxes.post_all(|| Mail::LogMoved);
         }
     }

@@ -1,4 +1,7 @@
-//! The restore marker: an operator's choice of the data files in `dir`, or of a preserved set.
+//! The restore marker: a file with which an operator declares the data files in its directory authoritative.
+//!
+//! The marker can be in `dir`, or in a *set*: a directory of data files that the node preserved earlier. Returning to
+//! the files of a set is called a *revert*.
 //!
 //! **Invariant:** a marker is removed before its files are loaded, so it applies to one start. A marked set is restored
 //! whole, and is deleted only after it has loaded.
@@ -15,7 +18,8 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The directories of a revert. Their names change if the load preserves another set.
+/// The two sets involved in a revert. They are identified by inode, because they are renamed if loading preserves
+/// another set.
 struct Revert {
     chosen: Option<FileId>,
     /// The set with the files that the node had before.
@@ -23,8 +27,8 @@ struct Revert {
 }
 
 impl Disk {
-    /// Applies the restore marker, if there is one, and calls `load` with whether there was. If `load` fails after a
-    /// revert, the previous data files are put back.
+    /// Applies the restore marker, if there is one, and calls `load`, passing whether a marker was found. If `load`
+    /// fails after a revert, the previous data files are put back.
     ///
     /// Requires: no file is loaded yet.
     pub fn load_with_marker<T>(
@@ -82,7 +86,7 @@ pub fn marked_old_files(settings: &Settings) -> io::Result<Option<PathBuf>> {
     Err(io::Error::other(problem))
 }
 
-/// Names the directive that the settings lack to load this file of a set.
+/// Returns the configuration directive that is needed to load the file `name`, for an error message.
 fn directive_for(settings: &Settings, name: &Path) -> String {
     match name.parent().filter(|dir| !dir.as_os_str().is_empty()) {
         None if name != Path::new(&settings.appendfilename) => format!("'dbfilename {}'", name.display()),
@@ -114,7 +118,8 @@ fn begin_revert(settings: &Settings) -> io::Result<Option<Revert>> {
     Ok(Some(Revert { chosen, replaced: replaced.as_deref().and_then(id_of) }))
 }
 
-/// Deletes the set whose files the node continues with: the chosen one if it has loaded, otherwise the replaced one.
+/// Finishes a revert. If the chosen files have loaded, deletes their set. Otherwise, puts the previous files back and
+/// deletes the set that preserved them.
 fn end_revert(settings: &Settings, revert: &Revert, is_loaded: bool) -> io::Result<()> {
     let Some(chosen) = find_set(settings, revert.chosen) else { return Ok(()) };
     if is_loaded {
@@ -141,8 +146,8 @@ fn remove_data_files(settings: &Settings) -> io::Result<()> {
     data_files(settings, &settings.dir)?.iter().try_for_each(|name| fs::remove_file(settings.dir.join(name)))
 }
 
-/// Removes [`BACKUP_MARK`], and returns whether it was there. A marker that stays does not count, because it would undo the
-/// writes of a successor after each restart.
+/// Removes [`BACKUP_MARK`], and returns whether it was there. A marker that cannot be removed is ignored, because it
+/// would apply at every restart and undo the writes of any newer master.
 fn take_marker(dir: &Path) -> bool {
     let marker = dir.join(BACKUP_MARK);
     if !marker.exists() {

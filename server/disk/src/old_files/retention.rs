@@ -1,7 +1,8 @@
-//! When preserved sets are deleted.
+//! Decides when to delete *sets*: the directories in which a node has preserved old data files.
 //!
-//! **Invariant:** a [unique](FileRetention::Unique) set is deleted only if there are too many, or if a write has run out of disk
-//! space and the deletion makes room for a snapshot. An estimate can delete only a superseded set.
+//! **Invariant:** a [unique](FileRetention::Unique) set, which may be the only copy of its data, is deleted only if
+//! there are too many, or if a write has run out of disk space and the deletion makes room for a snapshot. A predicted
+//! shortage of space deletes only a superseded set.
 
 use super::{
     BACKUP_MARK, FileRetention, OldFileSet, SUPERSEDED_MARK, file_id, old_sets, remove, remove_set, temporary,
@@ -59,7 +60,7 @@ impl Disk {
         if !is_complete() || freed_bytes(&unmarked_sets(&self.config.settings_shared())) == 0 {
             return;
         }
-        // The dataset may have grown since the last save, so the snapshot is measured.
+        // The dataset may have grown since the last save, so take a trial snapshot that only counts bytes.
         let measured = self.snapshots.take(format, is_complete, |()| Ok(ByteCounter(0)), |_| Ok(()));
         let Ok(ByteCounter(needed_bytes)) = measured else { return };
         self.change_sets(|settings| {
@@ -92,7 +93,7 @@ impl Write for ByteCounter {
     }
 }
 
-/// Returns the sets that no operator has marked for a revert, the least valuable first.
+/// Returns the sets that no operator has marked for restoring, the least valuable first.
 fn unmarked_sets(settings: &Settings) -> Vec<OldFileSet> {
     old_sets(settings).into_iter().filter(|set| !set.path.join(BACKUP_MARK).exists()).collect()
 }

@@ -1,8 +1,8 @@
 //! A snapshot's queue: keys that have been captured but not yet written.
 //!
-//! The queue's memory counts as [work in progress](os::work_memory). The size of encoded keys is known. A large value
-//! is shared with the keyspace, so it costs only the parts that commands have since changed or deleted.
-//! [`KeyCollector::measure`] measures those parts.
+//! The queue's memory is [excluded from `maxmemory`](os::work_memory), so it must be tracked. The size of encoded keys
+//! is known. A large value is shared with the keyspace, so it costs only the parts that commands have since changed or
+//! deleted. [`KeyCollector::measure`] measures those parts.
 
 use super::Progress;
 use super::writer::{KeyEncoder, SnapshotWriter};
@@ -34,20 +34,21 @@ const SMALL_BYTES: usize = 96;
 /// The keys of several slots can share an entry of the queue up to this size.
 const CHUNK_BYTES: usize = 16 * 1024;
 const COPIES_PER_WRITE: usize = 8;
-/// The buffers between the queue and the file or the sockets.
+/// The total size of the buffers between the queue and the file or the sockets.
 const WRITE_BUFFER_BYTES: usize = 320 * 1024;
 
 /// Encodes the keys of slots, on any thread, and keeps them in a queue until they are written.
 pub(super) struct KeyCollector {
     pub encoder: KeyEncoder,
     pub progress: Arc<Progress>,
-    /// The thread that visits all slots. If another thread saves a slot, it is about to change it.
+    /// The thread that visits all slots. Any other thread that saves keys is running a command that is about to change
+    /// them.
     snapshot_thread: ThreadId,
     /// `None` after [`KeyCollector::close`].
     queue: Mutex<Option<Queue>>,
     /// The large values that may still share parts with the keyspace.
     shared: Mutex<Vec<Weak<LargeValue>>>,
-    /// The flushed slots whose memory is not known yet.
+    /// The flushed slots whose memory usage has not been measured yet.
     unmeasured: Mutex<Vec<Weak<FlushedSlotEntry>>>,
     /// The number of keys received so far.
     keys: AtomicUsize,
@@ -76,8 +77,8 @@ struct SmallValues {
     db: usize,
     keys: usize,
     encoded: Vec<u8>,
-    /// Entries that are copied now and encoded later. Copies of deleted keys fill the gaps that the deletions leave in
-    /// the allocator's pages, and compressed strings would grow when encoded.
+    /// Entries that are copied now and encoded later, to save memory. A copy of a deleted key reuses the gaps that
+    /// deletions leave in the allocator's pages, and a compressed string would grow when encoded.
     copies: Vec<Entry>,
     copied_bytes: usize,
     charge: MemoryCharge,
@@ -100,8 +101,8 @@ impl SmallValues {
     }
 }
 
-/// A key with a large value, which is not encoded yet. The keyspace refers to the same object. A command that is about
-/// to change it copies the part that it changes.
+/// A key with a large value that is not encoded yet. The value is shared with the keyspace, and commands copy the parts
+/// that they modify.
 struct LargeValue {
     db: usize,
     slot: Slot,
@@ -110,7 +111,7 @@ struct LargeValue {
     /// The LRU or LFU bits of the key.
     access: u32,
     object: SharedObject,
-    /// An estimate of the memory of `object`.
+    /// The estimated size of `object` in memory.
     whole_bytes: usize,
     /// This value's contributions to [`SNAPSHOT`] and [`SHARED_WITH_SNAPSHOT`].
     charges: Mutex<(MemoryCharge, MemoryCharge)>,
@@ -144,7 +145,8 @@ impl LargeValue {
         shared.set(self.whole_bytes.saturating_sub(unshared_bytes));
     }
 
-    /// Updates the charges. Returns whether enough is shared to measure again, or `None` if it cannot be measured now.
+    /// Updates this value's memory accounting. Returns whether it still shares enough with the keyspace to need
+    /// measuring again, or `None` if it cannot be measured now.
     fn measure(&self, keyspace: &Keyspace) -> Option<bool> {
         let unshared_bytes = if self.object.is_unique() {
             self.object.unshared_bytes()
@@ -236,7 +238,7 @@ impl KeyCollector {
             }
             match chunk {
                 Chunk::Small(mut small) => {
-                    // A compressed string can grow a hundredfold.
+                    // Encode only a few entries at a time, because a compressed string can grow a hundredfold.
                     for some in std::mem::take(&mut small.copies).chunks(COPIES_PER_WRITE) {
                         self.encoder.entries(&mut small.encoded, some.iter());
                         small.update_charge();
@@ -319,7 +321,7 @@ impl Queue {
                 last.copied_bytes += small.copied_bytes;
                 return last.update_charge();
             }
-            // `shrink_to_fit` would keep a block that is half full.
+            // Clone to release the spare capacity. `shrink_to_fit` could keep an allocation that is only half full.
             last.encoded = last.encoded.clone();
             last.update_charge();
         }

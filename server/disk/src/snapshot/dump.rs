@@ -123,7 +123,7 @@ impl Snapshots {
                 self.check_save()
             };
             let create = |()| {
-                // The client that sent BGSAVE waits for this.
+                // Wake the client that sent BGSAVE, which waits until the snapshot has begun.
                 self.mailboxes.wake_all();
                 Ok(file)
             };

@@ -1,4 +1,5 @@
-//! The format of a snapshot: what it is for, its dialect, and its header.
+//! The format of a snapshot: its purpose, its header, and its *dialect* (the RDB variant that a given range of Redis or
+//! Valkey versions can read).
 
 use super::Snapshots;
 use super::writer::KeyEncoder;
@@ -106,7 +107,8 @@ impl Snapshots {
     pub(super) fn saved_by(&self, _: &SoleAccess<'_>, format: &SnapshotFormat) -> SaveMetadata {
         let history = self.data.history();
         let log = self.data.log();
-        // After a restart, the stream of the master can continue at this offset without another SELECT.
+        // Record the selected database, because after a restart the replication stream can resume at this offset
+        // without another SELECT.
         let stream_db =
             if history.is_replica() { history.stream_db() } else { log.selected_db().unwrap_or(0) } as i64;
         // The replication offset of a master increases only while replicas or the AOF read the write log. Without them,

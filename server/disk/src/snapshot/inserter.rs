@@ -23,7 +23,7 @@ type Batch<'k> = (&'k Db, Vec<Entry>);
 /// **Invariant:** entries are inserted in order, so the last entry for a key wins.
 pub(super) struct Inserter<'scope, 'k> {
     scope: &'scope Scope<'scope, 'k>,
-    /// A duplicate key replaces the other one. Otherwise, it is an error.
+    /// If set, a duplicate key overwrites the existing entry. Otherwise, it is an error.
     replaces: bool,
     batch: Option<Batch<'k>>,
     /// The helper thread. It is spawned for the first full batch, so small files need no thread.
@@ -66,7 +66,7 @@ impl<'scope, 'k> Inserter<'scope, 'k> {
         }
         match &self.helper {
             None => insert(batch, self.replaces),
-            // The helper ends early only with an error.
+            // Sending fails only if the helper has exited with an error, so return that error.
             Some(helper) => helper.batches.send(batch).or_else(|_| self.end_helper()),
         }
     }
@@ -93,7 +93,8 @@ fn insert((db, entries): Batch<'_>, replaces: bool) -> Result<(), EntryError> {
     let places = Vec::from_iter(entries.iter().map(|entry| (Slot::of(entry.key()), hash(entry.key()))));
     let mut entries = entries.into_iter();
     for some in places.chunks(PREFETCHED) {
-        // Files from Balas and from cluster nodes are sorted by slot. The table is then already in the CPU cache.
+        // Skip the prefetch if the keys are in one slot, whose hash table is already in the CPU cache. That is common,
+        // because files from Balas and from cluster nodes are sorted by slot.
         if some[0].0 != some[some.len() - 1].0 {
             db.prefetch_keys(some);
         }

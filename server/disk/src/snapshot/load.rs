@@ -29,7 +29,7 @@ pub struct DatasetLoader<'s> {
     policy: Policy,
     /// Expired keys are not loaded. False on a replica, whose master deletes them.
     drops_expired: bool,
-    /// A duplicate key replaces the other one. Otherwise, it is an error.
+    /// If set, a duplicate key overwrites the existing entry. Otherwise, it is an error.
     replaces: bool,
     expired: u64,
     entries: u64,
@@ -162,7 +162,8 @@ impl Sink for LoaderSink<'_, '_, '_, '_> {
         let loader = &mut *self.loader;
         let db = self.keyspace.db(loader.db).ok_or(EntryError::Database(loader.db as u64))?;
         let is_expired = entry.expire_at_ms.is_some_and(|at_ms| at_ms <= loader.now_ms);
-        // The source of a running import can still change the expiry.
+        // Keep expired keys in a slot that is being imported, because the migration's source can still change their
+        // expiry.
         if loader.drops_expired && is_expired && !db.is_hidden(protocol::Slot::of(&entry.key)) {
             loader.expired += 1;
             if let Some(keys) = &mut loader.expired_keys {
@@ -350,7 +351,7 @@ impl Disk {
     }
 }
 
-/// Fails where [`DatasetLoader`] would, but changes nothing.
+/// An RDB sink that only validates: it fails where [`DatasetLoader`] would, but stores nothing.
 struct DryRun<'s> {
     disk: &'s Disk,
     libraries: LibrarySet,
@@ -381,7 +382,8 @@ pub struct StagedDataset {
 
 /// The metadata of an RDB file.
 pub struct RdbMetadata {
-    /// The dialect of the server that wrote the file. `written_in` is the dialect in the file's header.
+    /// The dialect (server family and version range) of the server that wrote the file. `written_in` is the dialect in
+    /// the file's header.
     pub producer: Dialect,
     pub written_in: Dialect,
     pub replication: SavedPosition,
@@ -390,7 +392,7 @@ pub struct RdbMetadata {
     /// The search indexes of a [staged](StagedDataset) dataset.
     pub indexes: Catalog,
     pub graphs: Vec<Vec<u8>>,
-    /// The note of an unfinished restore in a staged dataset.
+    /// For a staged dataset: the metadata of the restore that was in progress when the file was saved, if any.
     pub restore_note: Option<Vec<u8>>,
 }
 

@@ -76,7 +76,8 @@ impl Progress {
         }
     }
 
-    /// Returns the duration of the last snapshot in seconds, or -1, and the bytes that commands had to save.
+    /// Returns the last snapshot's duration in seconds (-1 if there was none), and the number of bytes that commands
+    /// copied for it before changing keys.
     pub fn last(&self, is_aof: bool) -> (i64, u64) {
         let past = if is_aof { &self.aof } else { &self.rdb };
         (past.duration_s_plus_one.load(Relaxed) - 1, past.copied_bytes.load(Relaxed))

@@ -26,7 +26,8 @@ pub(super) enum KeyEncoder {
 }
 
 impl KeyEncoder {
-    /// Uses the format of an RDB file. As in Redis, it has idle times or frequencies only if the eviction policy needs them.
+    /// Creates an RDB encoder. As in Redis, it writes idle times or access frequencies only if the eviction policy
+    /// needs them.
     pub(super) fn rdb(Encoding { dialect, backlens }: Encoding, settings: &Settings) -> KeyEncoder {
         let now_ms = os::data_clock::now_ms();
         let access = match settings.maxmemory_policy {
@@ -104,7 +105,7 @@ impl<W: Write> SnapshotWriter<W> {
         }
     }
 
-    /// Writes the encoded catalog of search indexes, in a form that stock servers skip.
+    /// Writes the encoded catalog of search indexes, in a form that Redis and Valkey skip.
     pub(super) fn indexes(&mut self, catalog: &[u8]) -> io::Result<()> {
         match self {
             SnapshotWriter::Rdb(writer) => writer.aux(index_catalog::AUX_FIELD, catalog),
@@ -112,7 +113,7 @@ impl<W: Write> SnapshotWriter<W> {
         }
     }
 
-    /// Writes the note of an unfinished restore, which stock servers skip, too.
+    /// Writes the metadata of an unfinished restore, in a form that Redis and Valkey skip.
     pub(super) fn restore_note(&mut self, note: &[u8]) -> io::Result<()> {
         match self {
             SnapshotWriter::Rdb(writer) => writer.aux(RESTORE_FIELD, note),
@@ -120,7 +121,7 @@ impl<W: Write> SnapshotWriter<W> {
         }
     }
 
-    /// Writes the dictionary of `value-compression`, which stock servers skip, too.
+    /// Writes the `value-compression` dictionary, in a form that Redis and Valkey skip.
     pub(super) fn dictionary(&mut self, dictionary: &DictionaryContent) -> io::Result<()> {
         match self {
             SnapshotWriter::Rdb(writer) => writer.aux(DICTIONARY_FIELD, &dictionary.encode()),

@@ -1,4 +1,5 @@
-//! The state machine of the master that proposes a catalog change.
+//! The state machine of the master that proposes a change to the index catalog. The master first needs a *turn*: a
+//! versioned, temporary lock granted by a majority of the *owners*, the masters that own slots.
 
 use crate::{Result, SearchError};
 use cluster_bus::NodeId;
@@ -77,7 +78,7 @@ impl CatalogChange {
         self.version
     }
 
-    /// Begins an attempt. `reachable` are those of the `owners` that have not failed.
+    /// Begins an attempt. `owners` is the number of slot owners, and `reachable` lists those that have not failed.
     pub(crate) fn start(&mut self, owners: usize, mut reachable: Vec<NodeId>, lowest_version: u64) -> Action {
         debug_assert!(matches!(self.phase, Phase::Idle) && reachable.len() <= owners);
         let version = self.last_version.saturating_add(1).max(lowest_version);

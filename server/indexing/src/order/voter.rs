@@ -1,4 +1,5 @@
-//! The state machine of a slot owner, which grants turns for catalog changes.
+//! The state machine of a master that owns slots. It grants *turns*: versioned, temporary locks that let one master at
+//! a time change the index catalog.
 
 use crate::{Result, SearchError};
 use cluster_bus::NodeId;

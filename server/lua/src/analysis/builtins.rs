@@ -1,4 +1,5 @@
-//! Models a script's globals, and the library functions that keys commonly pass through.
+//! Models a script's globals, and the library functions that keys commonly pass through. A value *escapes* if it
+//! reaches code that the analysis does not model.
 
 use super::sets::{AbstractValue, ValueList, ValueSet};
 use super::{Analysis, KEYS};

@@ -15,7 +15,8 @@ const ATOMS_MAX: usize = 256;
 /// command.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum AbstractValue {
-    /// Any string or number, any value that has escaped, or a part of the library that cannot call commands.
+    /// Any string or number, any value that has escaped to code that the analysis does not model, or a part of the
+    /// library that cannot call commands.
     Unknown,
     DeclaredKey,
     /// A constant string, by its handle.

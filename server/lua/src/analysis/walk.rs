@@ -1,4 +1,5 @@
-//! One pass over a function's instructions, following both branches of every test.
+//! One pass of the static analysis over a function's instructions, following both branches of every test. A value
+//! *escapes* if it reaches code that the analysis does not model, such as a metamethod.
 
 use super::sets::{AbstractValue, ValueList, ValueSet};
 use super::{Analysis, CHUNK, TableFacts};
@@ -218,7 +219,7 @@ impl Walk<'_, '_> {
     fn leave(&mut self, results: &ValueList) -> Option<()> {
         self.is_reached = false;
         let facts = &mut self.analysis.functions[self.function];
-        // Only the host gets the results of the chunk.
+        // The outermost function returns only to the host, so its results need no tracking.
         if self.function != CHUNK {
             self.analysis.sets.grow_list(&mut facts.results, results);
         }

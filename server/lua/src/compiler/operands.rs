@@ -17,7 +17,7 @@ pub(super) enum ExprKind {
     /// A variable in this register.
     Local(u8),
     Upvalue(u8),
-    /// The variable whose name is this constant.
+    /// A global variable. The value is the index of its name in the constant table.
     Global(i32),
     Indexed {
         table: u8,
@@ -25,10 +25,10 @@ pub(super) enum ExprKind {
     },
     /// True if the jump at this position is taken.
     Condition(usize),
-    /// The result of the instruction at this position, whose register `a` can still be chosen.
+    /// The result of the instruction at this position. Its destination register `a` has not been assigned yet.
     Result(usize),
     Register(u8),
-    /// The results of the call at this position, whose number can still be chosen.
+    /// The results of the call instruction at this position. The number of results can still be changed.
     Call(usize),
     /// Like `Call`, for `...`.
     Vararg(usize),
@@ -74,7 +74,7 @@ impl Compiler<'_> {
         }
     }
 
-    /// Chooses the number of values of a call or of `...`; `None` is all.
+    /// Sets how many values a call or `...` produces. `None` keeps all of them.
     pub(super) fn set_value_count(&mut self, expr: &Expr, count: Option<u8>) -> Result<()> {
         let encoded = count.map_or(0, |count| count + 1);
         match expr.place {

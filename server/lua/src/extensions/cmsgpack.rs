@@ -101,8 +101,8 @@ fn encode_bytes(out: &mut Buffer, bytes: &[u8]) -> Result<()> {
 }
 
 fn encode_number(out: &mut Buffer, n: f64) -> Result<()> {
-    // A number that a 64-bit integer holds exactly is packed as an integer. The cast saturates, so 2^63 would
-    // look like one too.
+    // Pack the number as an integer if an `i64` represents it exactly. 2^63 must be excluded explicitly, because the
+    // saturating cast lets it pass the round-trip check.
     if n as i64 as f64 == n && n < -(i64::MIN as f64) {
         return encode_integer(out, n as i64);
     }
@@ -128,8 +128,8 @@ fn encode_integer(out: &mut Buffer, n: i64) -> Result<()> {
     }
 }
 
-/// Unpacks the objects of a stream: all of them if limit and offset are 0. Otherwise, up to `limit`, preceded
-/// by the offset of the next one, which is -1 at the end.
+/// Unpacks a sequence of MessagePack objects. If `limit` and `offset` are both 0, returns all of them to Lua.
+/// Otherwise, returns the offset of the next object (-1 at the end of the input), followed by up to `limit` objects.
 fn unpack(lua: &mut Lua, limit: i64, offset: i64) -> Result<usize> {
     let text = lua.check_text(1)?;
     // Errors show the offset as an `int` in C.

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 /// Random numbers are smaller than this.
 const RANDOM_END: i64 = i32::MAX as i64;
 
-/// The state of the common sequence. It begins like a drand48 that was never seeded.
+/// The state of the shared sequence. Its initial value is that of an unseeded drand48.
 static COMMON: AtomicU64 = AtomicU64::new(0x1234_abcd_330e);
 
 thread_local! {

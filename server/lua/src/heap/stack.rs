@@ -54,7 +54,8 @@ pub(crate) struct Stack {
     pub open: Buffer<OpenUpvalue>,
     pub globals: Table,
     pub thread: Thread,
-    /// The coroutine that waits for this one, and the native depth at which this one can yield.
+    /// The coroutine that resumed this one, and the native call depth at that time. This coroutine can yield only at
+    /// that depth.
     pub resumer: Option<(Thread, usize)>,
 }
 

@@ -22,7 +22,7 @@ const END: u32 = u32::MAX;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Node {
-    /// Stays when the value becomes nil, so that a traversal can continue.
+    /// The key is kept when its value is set to nil, so that `next` can continue a traversal from it.
     pub key: Value,
     pub value: Value,
     next: u32,

@@ -86,7 +86,8 @@ impl Lua {
         self.stack.top.saturating_sub(base).saturating_add(count) <= NATIVE_VALUES_MAX
     }
 
-    /// Requires: every value that is still needed is below the top.
+    /// Runs the garbage collector if a collection is due. Requires: every live value on the stack is below the stack
+    /// top.
     #[inline]
     pub(crate) fn collect_if_due(&mut self) -> Result<()> {
         if self.meter.is_collection_due() { self.collect() } else { Ok(()) }
@@ -131,7 +132,8 @@ impl Lua {
         self.finish_call(self.stack.top - count)
     }
 
-    /// Puts the `__call` metamethod of the value at `start` below it.
+    /// Inserts the `__call` metamethod of the value at `start` at that position, so that the value becomes its first
+    /// argument.
     #[cold]
     fn insert_call_handler(&mut self, start: usize, caller: Caller) -> Result<Function> {
         let value = self.stack.values[start];

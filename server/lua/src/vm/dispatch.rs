@@ -130,7 +130,7 @@ impl Lua {
                         }
                     };
                 }
-                // A backward jump counts the instructions of its loop.
+                // A backward jump charges one step for each instruction in the loop body.
                 macro_rules! jump {
                     () => {{
                         let distance = i.x() as isize;

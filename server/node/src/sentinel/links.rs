@@ -105,11 +105,11 @@ struct Links<'s> {
     sentinel: &'s Arc<Sentinel>,
     poll: Poll,
     inputs: Receiver<InboxMessage>,
-    /// The links, by the number of their ID.
+    /// The links, keyed by the numeric value of their `LinkId`.
     links: HashMap<usize, Link>,
     lookups: Lookups,
     source: Source,
-    /// Links with new commands.
+    /// The keys of the links that have queued commands to send.
     unsent: Vec<usize>,
 }
 
@@ -287,7 +287,7 @@ impl Links<'_> {
 }
 
 impl Link {
-    /// Continues until the link is open, or its socket is not ready.
+    /// Advances the TCP connect and the TLS handshake as far as possible without blocking.
     fn open(
         &mut self,
         tls: impl FnOnce() -> io::Result<Option<Arc<ClientConfig>>>,

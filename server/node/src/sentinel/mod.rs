@@ -129,7 +129,8 @@ impl Sentinel {
     ) -> (R, Result<(), ConfigSaveError>) {
         let mut core = self.core.lock();
         let (result, actions) = self.step(&mut core, f);
-        // Sent while the lock is held, so that the order stays the same.
+        // Send while holding the lock, so that the actions arrive in the order in which the state machine produced
+        // them.
         for action in actions {
             self.inbox.send(InboxMessage::Action(action));
         }

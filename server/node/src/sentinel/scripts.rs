@@ -63,7 +63,7 @@ impl Sentinel {
         Ok(pid)
     }
 
-    /// Calls the queue and carries out its actions.
+    /// Calls `f` with the script queue, and performs the actions that it produces.
     fn with_scripts(self: &Arc<Self>, f: impl FnOnce(&mut Scripts, &Timing, &mut Vec<ScriptAction>)) {
         let mut core = self.core.lock();
         let super::SentinelState { scripts, timing, .. } = &mut *core;

@@ -92,7 +92,8 @@ impl Stalls {
         self.service.load()
     }
 
-    /// Records that an IO thread has work to do. Called before the thread waits for the gate.
+    /// Records that an IO thread has work to do. Called before the thread takes its lock, so that waiting for another
+    /// thread's exclusive access counts as a stall.
     #[inline]
     pub fn begin_work(&self, thread: usize) {
         let now_ms = clock::steady_ms();
@@ -205,7 +206,7 @@ impl Stalls {
         i64::try_from(self.config.settings().cluster_node_timeout_ms).unwrap_or(i64::MAX)
     }
 
-    /// Whether a Sentinel monitors this server. Every Sentinel, including a stock one, subscribes to the hello channel.
+    /// Whether a Sentinel monitors this server. Balas, Redis and Valkey Sentinels all subscribe to the hello channel.
     pub fn has_sentinels(&self) -> bool {
         self.data.pubsub().listeners(SubscriptionKind::Channels, sentinel::Hello::CHANNEL.as_bytes()) > 0
     }

@@ -9,7 +9,7 @@ const GRACE_MS: i64 = 200;
 pub enum StallCause {
     /// An IO thread does not finish its batch, or cannot begin it.
     Command,
-    /// The AOF does not accept the writes that replies wait for.
+    /// Replies are waiting for AOF writes or syncs that are making no progress.
     Disk,
     /// The AOF has failed with `appendfsync always`. Redis exits in this case.
     DiskFailed,
@@ -28,7 +28,7 @@ pub struct Stall {
 /// The level of service: whether the bus, the Sentinels and the clients get answers.
 ///
 /// ```text
-///  Normal ── grace ──▶ Silent ── patience ──▶ Withdrawn, or Gone if the AOF has failed
+///  Normal ── grace ──▶ Silent ── timeout ───▶ Withdrawn, or Gone if the AOF has failed
 ///    ▲───────────────────┴───── any progress ─────╯
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -63,8 +63,8 @@ struct CurrentStall {
     sampled: Stall,
     /// The start of the stall, or the last progress.
     since_ms: i64,
-    /// The lowest timeout sampled during this stall. Sentinels and replicas may disconnect, but can still fail this
-    /// node over.
+    /// The lowest timeout sampled during this stall. It is remembered because Sentinels and replicas that disconnect
+    /// during the stall can still fail this node over.
     timeout_ms: Option<i64>,
 }
 

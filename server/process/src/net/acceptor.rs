@@ -112,7 +112,7 @@ impl Acceptor<'_> {
     /// Gives a client to an IO thread, unless it is refused.
     fn hand_over(&mut self, socket: Socket, ends: ConnAddresses) {
         if let Some(conn) = self.open_connection(socket, ends) {
-            // A thread above the maximum is about to be parked.
+            // Skip threads beyond the `io-threads` maximum, because they are about to be deactivated.
             let threads = self.server.gate.threads().min(self.server.config.settings().io_threads.max);
             let thread = self.next_thread % threads;
             self.server.mailboxes.post(thread, Mail::Connection(conn));

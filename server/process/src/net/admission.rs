@@ -5,7 +5,8 @@
 //!                everyone      administrators only: the first command must be their login
 //! ```
 //!
-//! With `priority-subnets`, the reserve is a part of `maxclients` instead, and is for these addresses, as in Valkey.
+//! With `priority-subnets`, the reserved connections come out of `maxclients` instead, and only clients in those
+//! subnets may use them, as in Valkey.
 
 use config::Settings;
 use node::Server;
@@ -27,7 +28,8 @@ pub(super) struct Admission {
 
 /// Whether a new connection must be refused because threads and other nodes have used up the file descriptors.
 pub(super) fn lacks_descriptors(settings: &Settings, descriptor: RawFd) -> bool {
-    // The limit is greater than `maxclients`, so most connections need no system call.
+    // The open file limit exceeds `maxclients`, so a lower descriptor cannot be near it. Checking that first usually
+    // saves a system call.
     descriptor as usize >= settings.maxclients && limits::is_among_last_files(descriptor)
 }
 

@@ -1,5 +1,6 @@
 //! The policy for `io-threads auto`: decides when to move connections between IO threads, based on their load. It does
-//! no IO.
+//! no IO. A *parked* thread sleeps and has no connections. A command with *exclusive access* stops all other IO threads
+//! while it runs.
 //!
 //! | if | then |
 //! |---|---|

@@ -106,7 +106,7 @@ impl BusyState {
             serve(worker, guard, conn);
         }
         worker.executor.end_batch();
-        // The next round serves all connections anyway.
+        // There is no need to track pending input or output, because the next round visits every connection.
         worker.input.unread.clear();
         worker.outbox.forget_all(guard.server.data.commits());
     }
@@ -144,7 +144,8 @@ pub(super) fn serve_until_script_ends(
     worker.outbox.phase = Phase::Serving;
 }
 
-/// Serves one connection. Only its own thread can close it.
+/// Serves one connection. A failed connection is only marked for closing, because its owning thread must do the
+/// cleanup.
 fn serve(worker: &mut Worker, guard: &mut BatchGuard<'_>, conn: &mut Conn) {
     if conn.feed().is_some() {
         return read_replica(worker.input.room(), &guard.server.replication, conn);

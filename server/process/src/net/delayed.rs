@@ -5,7 +5,7 @@ use os::clock;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Budgets of delayed clients are checked at least this often, because a change of the limits ends the delay.
+/// Maximum interval between checks of a delayed user's rate limits, because raising a limit can end the delay early.
 const CHECK_MS: i64 = 100;
 
 /// The delayed clients of the thread, by user.
@@ -15,7 +15,7 @@ pub(super) struct DelayedClients(Vec<DelayedUser>);
 struct DelayedUser {
     usage: Arc<Usage>,
     resume_ms: i64,
-    /// The IDs of the clients. The one that has waited longest continues first. Some may be closed.
+    /// The IDs of the user's delayed clients, longest-waiting first. Some may have disconnected.
     clients: VecDeque<u64>,
     /// The number of clients that may still continue in this round.
     left_in_round: usize,

@@ -1,4 +1,6 @@
-//! The guard that holds an IO thread's gate lock for one batch of commands.
+//! The guard that an IO thread holds while it runs a *batch*: the commands between two polls of its sockets.
+//!
+//! The *gate* has one lock per IO thread. A batch holds its own thread's lock, and *exclusive access* holds them all.
 
 use commands::{Batch, ServerConditions};
 use node::Server;

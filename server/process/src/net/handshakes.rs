@@ -88,7 +88,7 @@ impl Handshakes {
         Some(HandshakePermit { _among_connections: among_connections, _among_handshakes: among_handshakes })
     }
 
-    /// Begins a handshake. The first one starts the threads.
+    /// Begins a handshake. The first call also starts the thread pool.
     pub(super) fn begin(
         &mut self,
         registry: &Registry,

@@ -1,4 +1,5 @@
-//! The loop of an IO thread: waits for events, and decides which connection is served next.
+//! The event loop of an IO thread. Each iteration polls the sockets, handles *mail* (messages from other threads), runs
+//! a *batch* of commands, and sends the replies.
 
 use super::guard::BatchGuard;
 use super::outbox::Phase;
@@ -35,7 +36,7 @@ pub(super) struct IoThread {
 /// A reply for a waiting client, produced by another thread or by another client's command.
 pub(super) struct PostedReply<'a> {
     pub bytes: &'a [u8],
-    /// The offset in the log after the write of the client's command.
+    /// The write log offset just after the client's command, if that command wrote anything.
     pub write_offset: Option<u64>,
     pub ticket: Ticket,
 }
@@ -159,7 +160,8 @@ impl IoThread {
             0 => None,
             client => guard.state().token_of(client).map(Token),
         };
-        // Serve the master first. It sends a write here before acknowledging it, so a client may expect to read it.
+        // Serve the master link first. The master sends a write to its replicas before replying to its client, so that
+        // client may expect to read the write here.
         let behind_since = link.and_then(|Token(link)| {
             if unread.remove(&link) {
                 self.serve(guard, link, Readiness::READABLE);
@@ -180,8 +182,8 @@ impl IoThread {
         }
     }
 
-    /// Continues to read from the master, for as long as the clients of this batch took. With one read per batch, a
-    /// replica with many or slow readers would fall behind.
+    /// Keeps reading from the master for as much time as this batch spent on clients. With only one read per batch, a
+    /// replica with many or slow clients would fall behind.
     fn catch_up(&mut self, guard: &mut BatchGuard<'_>, link: usize, clients_took: Duration) {
         let begin = clock::monotonic();
         while begin.elapsed() < clients_took.min(MAX_CATCH_UP) && self.worker.input.unread.remove(&link) {
@@ -319,7 +321,7 @@ impl IoThread {
             session.close_after_reply();
         }
         guard.batch.update_pauses(guard.server);
-        // Spend the user's budget on pending output before running new commands.
+        // Send pending output first, so that new commands do not use up the user's rate limit before it is sent.
         let result = if conn.is_sent() { Ok(()) } else { worker.send_replies(guard, &mut conn) };
         let result = result.and_then(|()| worker.run_kept_input(guard, &mut conn));
         self.put_back(guard, conn, result);
@@ -365,8 +367,8 @@ impl IoThread {
         guard.state().put(conn);
     }
 
-    /// Whether a connection stays open for replies that wait for the AOF or a commit. A peer that has closed only its sending half, like
-    /// `printf … | nc`, still reads.
+    /// Returns whether to keep a half-closed connection open, because its replies are waiting for the AOF or for
+    /// replicas. A peer such as `printf … | nc` closes its sending side but still reads.
     #[cold]
     fn lingers(&self, conn: &mut Conn) -> bool {
         let is_sound =
@@ -423,7 +425,7 @@ impl IoThread {
         server.mailboxes.forget(conn);
         server.replication.connection_ended(conn);
         if conn.feed().is_some() {
-            // The feed's cursor pins part of the log, so drop it before trimming.
+            // A replica's connection keeps its unsent part of the write log alive, so drop it before trimming the log.
             drop(owned);
             server.data.log().trim();
         }

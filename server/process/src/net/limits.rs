@@ -86,8 +86,9 @@ fn has_lingered(conn: &Conn, now_ms: i64, is_full: bool) -> bool {
         && (is_full || now_ms - conn.session().last_used_ms() > LINGER_MS)
 }
 
-/// Whether a waiting client has closed its side and its remaining commands should be dropped. During short waits that
-/// do not exist in Redis, the commands are kept, so that `printf … | nc` works.
+/// Returns whether a waiting client has closed its side and its remaining commands should be dropped. The commands are
+/// kept during short Balas-specific waits, such as for indexing, because Redis would have run them immediately and
+/// `printf … | nc` relies on that.
 pub(super) fn is_abandoned(conn: &Conn, now_ms: i64) -> bool {
     let idle_ms = now_ms - conn.session().last_used_ms();
     conn.peer_closed()

@@ -1,4 +1,7 @@
 //! Handles the messages in an IO thread's mailbox.
+//!
+//! A client-side caching invalidation carries *receipts*. Dropping them signals that the invalidation was sent, which
+//! releases the reply to the client whose write caused it.
 
 use super::guard::BatchGuard;
 use super::io_thread::PostedReply;
@@ -143,8 +146,9 @@ impl IoThread {
         }
     }
 
-    /// Keeps an invalidation message's receipts until the message is flushed. Unless it waits for a commit, they go
-    /// into `now`, which the caller drops after draining the mailbox.
+    /// Keeps an invalidation's receipts until the message is flushed. If the message must wait for replicas to
+    /// acknowledge a write (`ticket`), the outbox keeps them. Otherwise they go into `now`, which the caller drops
+    /// after draining the mailbox.
     fn keep_receipts(&mut self, ticket: Ticket, receipts: Receipts, now: &mut Vec<Receipts>) {
         if ticket.is_none() {
             now.push(receipts)
@@ -236,7 +240,7 @@ impl IoThread {
         }
         for token in to_check {
             if guard.state().get(token).is_some_and(|conn| conn.session().receipt().is_some()) {
-                // The thread that must send the invalidations may be stuck in a slow script.
+                // Recheck the wait, because it is waived if a slow script is delaying the invalidations.
                 self.release(guard, token);
             }
             self.work_on(guard, token, |worker, guard, conn| {

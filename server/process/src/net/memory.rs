@@ -90,7 +90,7 @@ impl ClientEviction {
                 .with_exclusive(|exclusive, _| close_largest(server, exclusive, now_ms, is_own, is_over));
             usage.totals.evicted.fetch_add(closed.unwrap_or(0), Relaxed);
             if usage.is_over_memory() {
-                // The other clients are protected by CLIENT NO-EVICT.
+                // The remaining clients could not be evicted, for example because of CLIENT NO-EVICT, so back off.
                 self.retry_users_ms = now_ms + RETRY_MS;
             }
         }

@@ -6,8 +6,10 @@
 //!                 over a rate ──▶ delayed: nothing is read until the budget is positive ◀┘
 //! ```
 //!
-//! Clients of users without limits only cost a comparison: the thread's counters are read when it begins to work for
-//! another user, and once a second.
+//! A *budget* is what remains of a user's per-second limit.
+//!
+//! For users without limits, metering costs one pointer comparison per client served. The thread's counters are read
+//! only when it switches to another user, and once a second.
 
 use acl::{DelayGuard, Usage, UsageDelta};
 use command_table::{Command, Flags, Group, table};
@@ -129,7 +131,8 @@ impl UsageMeter {
         }
     }
 
-    /// Whether a client with limits may be served now. Its new input is read in any case, because it can be a probe.
+    /// Returns whether a rate-limited client may be served now. A client with nothing pending is always served, because
+    /// its next command may be a probe that is exempt from the limit.
     pub(super) fn may_serve(&mut self, conn: &mut Conn) -> bool {
         !conn.is_waiting() && conn.input().is_empty() && conn.is_sent() || !self.is_delayed(conn)
     }

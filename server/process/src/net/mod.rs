@@ -2,10 +2,10 @@
 //!
 //! ```text
 //!  IoPool                                 starts threads, and lets its Balancer decide how many are in use
-//!  IoThread ─┬─ Waits                     the clients that wait, and when to look at them again
+//!  IoThread ─┬─ WaitingClients            the clients that wait, and when to look at them again
 //!            ╰─ Worker ─┬─ Input          reads from sockets
 //!               ▲       ├─ Executor       runs commands
-//!  ClientServer ╯       ├─ Outbox         decides what may be sent, and writes to sockets
+//!  BusyResponder╯       ├─ Outbox         decides what may be sent, and writes to sockets
 //!  has one of its own   ├─ UsageMeter     counts what users consume
 //!  during a slow script ╰─ ClientEviction disconnects the largest clients
 //! ```

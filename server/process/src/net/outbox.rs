@@ -10,6 +10,9 @@
 //!
 //! All other code only appends to these two buffers. [`Outbox::allowance`] is the one place that decides whether output
 //! must wait.
+//!
+//! With synchronous replication, a write is *committed* once the in-sync replicas have acknowledged it. A *ticket* is
+//! the write log offset that must be committed before some output may be sent.
 
 use super::Closed;
 use super::guard::BatchGuard;
@@ -397,7 +400,7 @@ impl Outbox {
         let phase = mem::replace(&mut self.phase, Phase::Closing);
         let allowance = self.allowance(guard, meter, conn);
         self.phase = phase;
-        // Fails if the peer has closed both halves.
+        // Ignore errors: the write fails if the peer has closed the connection completely.
         let _ = self.write(guard, meter, conn, allowance);
     }
 

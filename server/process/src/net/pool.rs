@@ -95,7 +95,8 @@ impl IoPool {
         }
     }
 
-    /// Whether a thread has been in one batch for a whole window. It would look idle, so the window must last longer.
+    /// Returns whether a thread has spent a whole measurement window in one batch of commands. Busy time is recorded
+    /// only when a batch ends, so the thread would look idle unless the window is extended.
     fn has_long_batch(&self) -> bool {
         self.server.stalls.has_long_batch(WINDOW.as_millis() as i64, None)
     }
@@ -135,7 +136,7 @@ impl IoPool {
                 exclusive: stats.exclusive_needs.get(),
                 exclusive_nanos: stats.exclusive_nanos.get(),
             };
-            // CONFIG RESETSTAT lowers a counter.
+            // Saturate, because CONFIG RESETSTAT can reset a counter.
             let rate = |after: u64, before: u64| after.saturating_sub(before) as f64 / seconds;
             let busy_seconds = *carried_seconds + (after.busy_nanos - before.busy_nanos) as f64 / 1e9;
             *carried_seconds = (busy_seconds - seconds).clamp(0.0, MAX_CARRIED_SECONDS);

@@ -1,4 +1,5 @@
-//! Moves connections from one IO thread to others, and parks a thread that is not needed.
+//! Moves connections from one IO thread to others, and *parks* a thread that is no longer needed, leaving it asleep
+//! without connections.
 //!
 //! ```text
 //!  Mail::Reassign ─▶ the batch ends ─▶ with exclusive access: the connections, their subscriptions and their unread mail move

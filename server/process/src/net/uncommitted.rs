@@ -1,4 +1,8 @@
-//! The connections of a thread whose output waits for [commits](store).
+//! Tracks an IO thread's connections whose output is waiting for synchronous replication.
+//!
+//! A write is *committed* once the in-sync replicas have acknowledged it. A *ticket* is the write log offset that must
+//! be committed before some output may be sent. An invalidation message's *receipts* are dropped to confirm that the
+//! message was sent.
 
 use session::{Conn, Receipts, Ticket};
 use std::collections::{BTreeSet, VecDeque};

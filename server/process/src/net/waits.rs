@@ -1,7 +1,7 @@
 //! The clients that wait for something other than their sockets.
 //!
 //! ```text
-//!  Conn::waiting is set ─▶ Waits::watch ─┬─ polled after each batch ─┬─▶ IoThread::resume: Waits::end, the reply,
+//!  Conn::waiting is set ────────▶ watch ─┬─ polled after each batch ─┬─▶ IoThread::resume: end the wait, the reply,
 //!                                        ├─ a deadline ──────────────┤                     the commands in its input
 //!                                        ├─ its user's budget ───────┤
 //!                                        ╰─ Mail::Unblock ───────────╯
@@ -77,7 +77,7 @@ impl WaitingClients {
         conn.end_wait()
     }
 
-    /// Removes a client from the lists of this thread. It still waits, until a thread watches it again.
+    /// Removes a client from this thread's lists without ending its wait, so that another thread can take it over.
     pub(super) fn unwatch(&mut self, stats: &Stats, conn: &mut Conn) {
         let was_watched = conn.note_watched(false);
         let Some(waiting) = conn.waiting() else { return };

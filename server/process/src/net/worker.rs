@@ -92,7 +92,8 @@ impl Worker {
             return if is_abandoned(conn, guard.batch.real_ms) { Err(Closed) } else { Ok(()) };
         }
         if guard.holds_for_receipt(conn) {
-            // More writes would cause more invalidations, and could delay the held replies indefinitely.
+            // Run no more commands while earlier replies wait for their invalidation messages. Further writes would
+            // cause further invalidations, and could delay those replies indefinitely.
             conn.interrupt();
             return Ok(());
         }
@@ -165,7 +166,7 @@ impl Worker {
         self.executor.read_clock(&mut guard.batch);
         let used = self.run_commands(guard, conn, &mut parser, data);
         if clock::has_waited() {
-            // The client's idle time begins after its commands.
+            // Refresh the cached time, so that slow commands do not count as the client's idle time.
             self.executor.read_clock(&mut guard.batch);
         }
         self.input.end_parsing(conn, parser);
@@ -471,7 +472,7 @@ impl Worker {
                 conn.delay_reply(out.split_off(start), clock::steady_ms() + delay_ms as i64)
             }
             Some(ConnRequest::AwaitIndexes(resume)) => {
-                // Later messages must not overtake the reply.
+                // Do not delay the reply to a client that receives push messages, because they could overtake it.
                 let is_held = !conn.session().is_any(SessionFlags::TRACKING | SessionFlags::SUBSCRIBED);
                 resume(out.split_off(if is_held { start } else { out.len() }));
                 conn.start_waiting(Wait::Indexing);
@@ -486,7 +487,8 @@ impl Worker {
             },
             Some(request) => {
                 if request.is_sync() {
-                    // From now on, other threads write to the socket, too.
+                    // Queue the earlier replies first, because other threads will now write the replication stream to
+                    // this socket.
                     conn.output_mut().append(out);
                     if !conn.session().ticket().is_none()
                         || !conn.uncommitted().is_empty()

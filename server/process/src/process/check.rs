@@ -2,11 +2,12 @@
 //!
 //! ```text
 //!  parse ─▶ startup ─┬─ the start: bind ─▶ threads ─▶ load through Disk ─▶ serve
-//!                    ╰─ the check: resources ───────▶ load through View ─▶ report
+//!                    ╰─ the check: resources ───────▶ load read-only ─▶ report
 //! ```
 //!
-//! **Invariant:** a check writes no file, takes no lock, listens on no port and connects to nobody, so another server can run
-//! in the same directory. It starts none of the server's threads, and [`config::Config::is_check`] tells the parts that would write.
+//! **Invariant:** a check writes no files, takes no file locks and neither listens nor connects, so it is safe to run
+//! in a live server's directory. It starts none of the server's threads, and components skip their writes when
+//! [`config::Config::is_check`] is set.
 
 mod aof;
 mod headroom;
@@ -170,7 +171,7 @@ fn view_of_aof(settings: &Settings) -> Result<OverlayStorage, LoadError> {
     }
 }
 
-/// The result of a load. The dataset lacks the keys that [`KeyDiscarder`] has freed.
+/// The result of a trial load, including the keys that [`KeyDiscarder`] dropped to save memory.
 struct LoadSummary {
     files: StartupFiles,
     freed_keys: u64,

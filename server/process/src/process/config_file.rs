@@ -42,8 +42,8 @@ pub struct ParsedConfig {
     ignored: BTreeSet<String>,
     /// The `sentinel` lines, and the position of each.
     sentinel_lines: Vec<(String, Location)>,
-    /// The rows that have been set. The first `save` line replaces the default save points, and later ones
-    /// add to them.
+    /// The parameters that have been set, as indices into the parameter table. This matters for `save`: the first line
+    /// replaces the default save points, and later ones add to them.
     seen: HashSet<usize>,
     /// The location of the first module directive, which is an error unless there is a `loadmodule` line.
     module_directive: Option<Location>,
@@ -88,7 +88,8 @@ impl fmt::Display for ConfigError {
         writeln!(f, "\n*** FATAL CONFIG FILE ERROR ({name} {}) ***", identity::version_of(identity::own()))?;
         if let Location::Line { source, number, line } = &self.place {
             writeln!(f, "Reading the configuration file {source}, at line {number}")?;
-            // Redact only now: it builds the command table, which must not happen before `rename-command` is read.
+            // Redact when displaying the error, not while parsing. Redaction builds the command table, which must not
+            // happen before all `rename-command` lines are read.
             writeln!(f, ">>> '{}'", redact::line(line))?;
         }
         write!(f, "{}", String::from_utf8_lossy(&identity::error_text(self.reason.as_bytes())))?;
@@ -417,7 +418,7 @@ struct Directive {
 
 /// Returns the arguments of the command line that contain passwords.
 pub fn secret_args(args: &[String]) -> Vec<String> {
-    // A file and `-` come before the directives.
+    // Skip the configuration file path and `-`, which precede the directives.
     let first = args.iter().position(|arg| arg.starts_with("--")).unwrap_or(args.len());
     let args = &args[first..];
     let mut secrets = Vec::new();

@@ -16,7 +16,7 @@ pub(super) fn detach() -> io::Result<()> {
         std::process::exit(0);
     }
     setsid()?;
-    // As in Redis, the server also starts in a chroot without this device.
+    // As in Redis, tolerate a missing /dev/null, for example in a chroot.
     if let Ok(null) = File::options().read(true).write(true).open("/dev/null") {
         dup2_stdin(&null)?;
         dup2_stdout(&null)?;

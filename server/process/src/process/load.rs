@@ -105,8 +105,9 @@ pub fn is_small(settings: &Settings) -> bool {
 /// A replica must keep expired keys, because its master may have extended their life meanwhile. It must not log their
 /// deletion either, because its offset would then be a wrong position in the master's stream.
 ///
-/// Requires: the bus has not started. A master that learns of its successor must still load its files as a master, and
-/// change its role afterwards. Otherwise, they would not count as a copy of the successor's dataset.
+/// Requires: the cluster bus has not started. A master that was replaced while it was down must load its files as a
+/// master and be demoted afterward. Otherwise, the loaded data would not be recognized as an earlier copy of the new
+/// master's dataset.
 pub fn take_role(server: &Server, settings: &Settings) {
     let mut exclusive = server.gate.enter_exclusive();
     if let Some(cluster) = &server.cluster {
@@ -115,7 +116,8 @@ pub fn take_role(server: &Server, settings: &Settings) {
     } else if let Some((host, port)) = &settings.replicaof {
         server.replication.follow(&mut exclusive, Master::at(host, *port), false);
     }
-    // The files may contain the replication offset. Otherwise, a full synchronization is necessary.
+    // A replica's replication offset is unknown until it is found in the data files. If it is not, the replica needs a
+    // full sync.
     server.data.history().set_unknown(server.replication.is_replica());
 }
 

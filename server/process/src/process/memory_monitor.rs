@@ -1,4 +1,5 @@
-//! The `memory` thread: takes samples for the [policy](store::memory_policy), and carries out its decisions.
+//! The `memory` thread: samples memory usage, passes it to the [memory policy](store::memory_policy), and carries out
+//! the policy's decisions, such as defragmenting, evicting keys or returning free pages to the OS.
 
 use config::Settings;
 use config::container::{self, Container};
@@ -238,7 +239,8 @@ impl MemoryMonitor<'_> {
         })
     }
 
-    /// Returns [`Sample::measured_bytes`].
+    /// Measures the large values that the running snapshot retains, for [`Sample::measured_bytes`]. Returns `None` if
+    /// the last measurement is too recent.
     fn measure_snapshot_if_due(&mut self) -> Option<u64> {
         let began = Some(clock::monotonic()).filter(|&now| now >= self.measure_at)?;
         let measured_bytes = self.server.disk.snapshots().measure();

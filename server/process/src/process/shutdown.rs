@@ -24,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const MIN_HANDOVER_MS: i64 = 1000;
 /// How long the shutdown waits for the first rewrite of the AOF.
 const FIRST_AOF_BASE_MS: i64 = 2000;
-/// How long a master that has handed over still redirects clients.
+/// How long a former master keeps redirecting clients after its failover, before it exits.
 const REDIRECT_TIME: Duration = Duration::from_millis(50);
 
 /// Waits until a shutdown succeeds, or returns the error of [`Shutdown::fail`](os::Shutdown::fail).
@@ -63,9 +63,9 @@ impl ShutdownAttempt<'_> {
             self.store_unlogged_writes();
             self.wait_for_first_aof_base();
         }
-        // If nothing is saved, the results of slow scripts do not matter.
+        // If nothing will be saved, slow scripts can be aborted, because their partial writes do not matter.
         server.data.busy().set_ending(self.how.saving == SaveMode::No || !self.has_whole_dataset());
-        // From here on, no command is acknowledged. If saving fails, the threads continue when this is dropped.
+        // Stop all commands. If saving fails, dropping this guard lets the IO threads continue.
         let exclusive = server.gate.enter_exclusive();
         // A partial dataset must not replace the files on disk. A full sync may have begun since the request.
         if !self.has_whole_dataset() {
@@ -160,7 +160,8 @@ impl ShutdownAttempt<'_> {
         if !self.how.now && lagging() {
             log::notice("Waiting for replicas before shutting down.");
             self.server.shutdown.set_deadline(Some(deadline_ms));
-            // A failover may be waiting for a replica to reach the end of the log.
+            // Do not request ACKs during a failover: the request would extend the log while the failover waits for a
+            // replica to reach its end.
             self.server.replication.request_acks_if(|| !self.server.data.holds().has(HoldOwner::Failover));
         }
         wait_while(deadline_ms, || lagging() && !self.server.shutdown.is_aborted());

@@ -11,7 +11,8 @@ use std::sync::Arc;
 
 /// Replaces the default actions of the signals, and queues them for [`handle`].
 pub(super) fn catch() -> io::Result<Signals> {
-    // A signal is ignored if its handler does nothing. Without SIGXFSZ, a write beyond `ulimit -f` fails like any other.
+    // Signals that `handle` does not act on are effectively ignored. Catching SIGXFSZ makes a write beyond `ulimit -f`
+    // return an error instead of killing the process.
     Signals::new([SIGTERM, SIGINT, SIGHUP, SIGPIPE, SIGUSR1, SIGUSR2, SIGALRM, SIGABRT, SIGXFSZ])
 }
 

@@ -86,7 +86,7 @@ fn open_log_file(settings: &Settings) -> io::Result<()> {
     log::open(Path::new(&settings.logfile)).map_err(failed("Can't open the log file"))
 }
 
-/// A Sentinel saves its state in its configuration file.
+/// Checks that the configuration file exists and is writable, because a Sentinel saves its state there.
 fn check_sentinel_file(file: Option<&Path>) -> io::Result<()> {
     let Some(file) = file else {
         return Err(io::Error::other("Sentinel needs config file on disk to save state. Exiting..."));
@@ -137,7 +137,7 @@ fn announce(configured: bool) {
     }
 }
 
-/// Changes to `dir`, and returns its full name, which CONFIG GET shows.
+/// Changes the working directory to `dir`, and returns its absolute path, which CONFIG GET shows.
 fn enter_dir(dir: &str) -> io::Result<String> {
     std::env::set_current_dir(path_of(dir))
         .map_err(|error| io::Error::new(error.kind(), format!("Can't chdir to '{dir}': {error}")))?;

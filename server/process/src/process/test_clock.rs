@@ -51,7 +51,8 @@ fn set_offset(request: Request) {
 
 fn apply(server: &Server, request: Request, stats: &ThreadStats) -> Report {
     let Server { data, replication, .. } = server;
-    // A key is still alive in the last millisecond of its TTL. Advancing by exactly the TTL must expire it.
+    // A key is still alive in the last millisecond of its TTL. Wait one more, so that advancing the clock by exactly
+    // the TTL expires the key.
     thread::sleep(MILLISECOND);
     let now_ms = between_batches(server, || {
         data.limit_expire_cycles(Some(data_clock::now_ms()));

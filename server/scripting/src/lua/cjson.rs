@@ -29,7 +29,7 @@ impl SharedCjsonSettings {
 /// The settings of one Lua state.
 pub(crate) struct LocalCjsonSettings {
     in_use: Rc<CjsonSettings>,
-    /// The common settings as they were last read, and their version.
+    /// The shared settings as they were last read, and their version.
     known: CjsonSettings,
     version: u64,
 }

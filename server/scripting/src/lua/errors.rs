@@ -39,7 +39,7 @@ pub(super) fn table(lua: &mut Lua, text: &[u8]) -> Result<Table> {
     Ok(table)
 }
 
-/// Creates an error table for an error that the statistics include already.
+/// Creates an error table, marked as already counted in the error statistics.
 pub(crate) fn counted_table(lua: &mut Lua, names: &InternedNames, text: &[u8]) -> Result<Table> {
     let table = table(lua, text)?;
     lua.raw_set(table, names.counted, true)?;
@@ -79,7 +79,7 @@ fn text_of_plain(lua: &mut Lua, value: Value) -> Result<Vec<u8>> {
 pub(super) struct ErrorTable {
     /// The message, including the error code.
     pub text: Vec<u8>,
-    /// The statistics include the error already.
+    /// Whether the error has already been counted in the error statistics.
     pub counted: bool,
 }
 

@@ -40,7 +40,7 @@ const EVICTED_MIN: usize = 32;
 /// The amount of garbage that the once-a-second cleanup tolerates.
 const KEPT_GARBAGE_BYTES: usize = 512 << 10;
 
-/// The text of an error, without a code.
+/// An error message without a leading error code such as `ERR`.
 type ErrorText = Vec<u8>;
 
 /// The Lua states of one thread.

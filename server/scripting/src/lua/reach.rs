@@ -27,7 +27,8 @@ impl KeyReach {
     /// Whether a script without exclusive access may call a command. This is a safety check, which fails only if the
     /// analysis was wrong.
     ///
-    /// Further slots would be locked out of order, which is safe only if no other thread runs commands.
+    /// If `needs_more_slots` is set, the command would lock slots out of order. That could deadlock unless there is
+    /// only one IO thread.
     pub fn allows_call(self, flags: Flags, needs_more_slots: bool, io_threads: usize) -> bool {
         !flags.intersects(UNBOUNDED) && (!needs_more_slots || self >= KeyReach::NamedKeys && io_threads == 1)
     }

@@ -63,7 +63,7 @@ pub(super) struct InternedNames {
     pub verbatim: Str,
     pub map: Str,
     pub set: Str,
-    /// Marks an error that the statistics include already.
+    /// The field that marks an error table as already counted in the error statistics.
     pub counted: Str,
     /// Keeps the strings from being collected.
     _roots: Vec<Root>,

@@ -188,8 +188,8 @@ impl Master {
             && self.has_synchronized(cx, replica)
     }
 
-    /// Returns the server with the newest data, if the configured master started as a replica because its configuration
-    /// or this Sentinel's predates a failover. The result can be that master itself.
+    /// Handles a configured master that started as a replica, because its own configuration or this Sentinel's predates
+    /// a failover. Returns the server with the newest data, which can be that master itself.
     pub(super) fn newest_after_wrong_role(&self, cx: &Cx<'_>) -> Option<&Address> {
         let server = &self.server;
         let info = &server.info;
@@ -248,9 +248,9 @@ impl Master {
         self.longest_copy(cx, refuses).or(longer).or(Some(address)).filter(|_| has_compared && !is_open)
     }
 
-    /// Returns the restarted, unconfirmed master that the configured master has synced from, after starting as its
-    /// replica. Promoting that source would end all comparisons, so any other masters must compare their data with it
-    /// first.
+    /// If the configured master started as a replica and has accepted the data of a restarted, unconfirmed master,
+    /// returns that source's address. Promoting the source would end all comparisons, so any other masters must compare
+    /// their data with the source first.
     pub(super) fn restarted_source(&self, cx: &Cx<'_>) -> Option<&Address> {
         let (address, source) = self.followed_by(cx, &self.server)?;
         let is_restarted = source.is_ready() && source.role == Some(Role::Master) && source.is_unconfirmed();

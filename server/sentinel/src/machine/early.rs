@@ -51,7 +51,7 @@ pub(super) struct MasterPosition {
 }
 
 impl Master {
-    /// Notes what the master has reported, in INFO or in the reply to a notice.
+    /// Records the replication ID and offset that the master has reported, if it is accepting writes.
     pub(super) fn note_run(&mut self, cx: &mut Cx<'_>) {
         let info = &self.server.info;
         let is_holding = info.watch_state.is_some_and(|state| state.is_holding);
@@ -78,8 +78,8 @@ impl Master {
         }
     }
 
-    /// Returns whether the master has just ended, started or used up its grace period, so that the INFO of its replicas changes
-    /// quickly.
+    /// Returns whether the replicas should be polled rapidly, because the master has just disconnected, started, or
+    /// reached the end of its restart grace period.
     pub(super) fn is_alert(&self, now_ms: i64) -> bool {
         let is_recent =
             |at_ms: Option<i64>| at_ms.is_some_and(|at_ms| (0..ALERT_MS).contains(&(now_ms - at_ms)));

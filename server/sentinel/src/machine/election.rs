@@ -210,9 +210,9 @@ impl Master {
         true
     }
 
-    /// Returns whether a failover that found no replica may be retried early. A master that is merely partitioned would
-    /// lose writes, so it is replaced only if Redis would also have a different master: its predecessor, or a replica
-    /// without data.
+    /// Returns whether a failover that found no suitable replica may be retried early. Replacing a master that is
+    /// merely partitioned loses its writes. In that case, a retry is allowed only if Redis Sentinels would not have
+    /// this master either: they would have kept its predecessor, or promoted an unsynced replica.
     fn may_repeat_failover(&self, cx: &Cx<'_>) -> bool {
         let link = &self.server.link;
         let may_be_cut_off =

@@ -95,7 +95,7 @@ pub enum Action {
         link: LinkId,
         command: Vec<String>,
     },
-    /// Close the link, without an event.
+    /// Close the link. The caller reports no event for this.
     Close {
         link: LinkId,
     },

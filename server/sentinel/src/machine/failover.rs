@@ -141,8 +141,8 @@ impl Master {
         self.failover = None;
     }
 
-    /// Aborts a failover if the winner of a later election has announced its master. A candidate can continue, because its
-    /// epoch is always the current one.
+    /// Aborts this Sentinel's failover if the winner of a later election has announced a master. A failover that is
+    /// still collecting votes can continue, because it always moves to the current epoch.
     pub(super) fn abort_outdated_failover(&mut self, cx: &mut Cx<'_>) {
         let is_outdated = |failover: &Failover| {
             let is_pending = failover.stage != Stage::WaitStart && failover.new_master().is_none();
@@ -254,7 +254,8 @@ impl Master {
         replica.server.info_ms >= self.failover.as_ref().map(|failover| failover.started_ms)
     }
 
-    /// Returns the replica that has already become master in an earlier handover that its leader never announced.
+    /// Returns the replica that already became master in an earlier handover, if the Sentinel leading that handover
+    /// never announced the result.
     fn handed_over_to(&self, cx: &Cx<'_>) -> Option<&Address> {
         let (address, server) = self.followed_by(cx, &self.server)?;
         (server.role == Some(Role::Master) && !server.down.is_down).then_some(address)
@@ -338,7 +339,7 @@ impl Master {
         let timeout_ms = match failover.kind {
             // The master has stopped waiting for the replica by now.
             FailoverKind::Coordinated => HANDOVER_MS + 1000,
-            // The master may be back, and holds its writes until the failover has ended.
+            // Use a shorter timeout, because the master may have restarted, and pauses writes until the failover ends.
             FailoverKind::Early => {
                 options.failover_timeout_ms.min(options.down_after_ms.max(early::VOTE_BINDS_MS))
             }

@@ -12,7 +12,7 @@ use crate::info::Role;
 /// The maximum number of other Sentinels per master. Any client that can publish on the master could announce fake
 /// ones.
 const MAX_SENTINELS: usize = 100;
-/// The number of missed hello messages after which another Sentinel with this one's address is considered gone.
+/// A peer with the same address as this Sentinel is considered gone after missing this many hello messages.
 const SILENT_HELLOS: i64 = 3;
 
 impl Machine {
@@ -21,8 +21,8 @@ impl Machine {
             return;
         }
         if hello.id == self.shared.my_id {
-            // A partial resync can replay hellos from an earlier Sentinel at this address, so remove such peers. One
-            // that keeps sending is a different process behind the same NAT.
+            // A partial resync can replay hellos from an earlier Sentinel at this address, so remove silent peers with
+            // this address. A peer that keeps sending is kept, because it is a different process behind the same NAT.
             return self.remove_peers_at(cx, hello, cx.steady_ms - SILENT_HELLOS * cx.timing.hello_ms);
         }
         let [knows_sentinel, knows_master] =

@@ -38,7 +38,7 @@ pub(super) struct Server {
     /// The role that the server last reported. Before the first INFO, this is the expected role.
     pub role: Option<Role>,
     pub role_since_ms: i64,
-    /// When the server was first seen with its run ID, and with its data loaded.
+    /// When the server's current process was first seen, or was last seen loading its data.
     pub new_run_ms: Option<i64>,
     pub info_ms: Option<i64>,
     /// The last INFO reply. Its watch state is also updated from replies to notices.
@@ -47,7 +47,8 @@ pub(super) struct Server {
     pub info_requested_ms: Option<i64>,
     /// When a hello was last published on this server. `None` makes the next one due immediately.
     pub published_ms: Option<i64>,
-    /// The last notice sent on the current connection, and when it was sent.
+    /// The last notice (a message that tells a Balas server its role) sent on the current connection, and when it was
+    /// sent.
     pub notice: Option<(Notice, i64)>,
     /// INFO has arrived on the current connection.
     pub has_info_of_link: bool,
@@ -294,7 +295,8 @@ impl Master {
             .map_or(&self.server, |replica| &replica.server)
     }
 
-    /// Returns whether the master is up and reports that it is a master. Only then are its replicas corrected.
+    /// Returns whether the master is up and reports that it is a master. Only then does this Sentinel reconfigure
+    /// replicas that have the wrong role or master.
     pub(super) fn looks_sane(&self, cx: &Cx<'_>) -> bool {
         self.server.role == Some(Role::Master)
             && !self.server.down.is_down
@@ -302,7 +304,8 @@ impl Master {
             && self.server.info_ms.is_some_and(|at_ms| cx.steady_ms - at_ms < 2 * cx.timing.info_ms)
     }
 
-    /// Returns whether an operator has named this master a moment ago, and no election has begun since.
+    /// Returns whether an operator has just chosen this master with SENTINEL FAILOVER … TO, and no election has begun
+    /// since.
     pub(super) fn is_appointed(&self, now_ms: i64) -> bool {
         const APPOINTED_MS: i64 = 10_000;
         self.failover.is_none()

@@ -119,7 +119,8 @@ impl Link {
     pub(super) fn silence_ms(&self, now_ms: i64) -> i64 {
         match self.unanswered_since_ms {
             Some(since_ms) => now_ms - since_ms,
-            // Counting from the last PING would cut the grace period short by up to a second.
+            // Count from the process exit, if one was seen. Counting from the last PING reply would give a restarting
+            // server up to a second less.
             None if !self.is_connected() => {
                 now_ms - self.available_ms.max(self.evidence_ms.unwrap_or(i64::MIN))
             }

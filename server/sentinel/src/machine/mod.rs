@@ -170,7 +170,7 @@ impl Machine {
             histories: Default::default(),
             early_reason: None,
             is_overdue: false,
-            // The vote may have been given a moment before the restart.
+            // Assume that a vote without a known result was cast just before the restart.
             voted_ms: (conf.leader_epoch > conf.config_epoch).then_some(now_ms),
             replicas: conf.replicas.into_iter().map(|address| (address, Replica::new(now_ms))).collect(),
             sentinels: conf.sentinels.into_keys().map(|id| (id, PeerOpinion::new(now_ms))).collect(),
@@ -264,7 +264,7 @@ impl Machine {
 
     fn master_conf(&self, master: &Master) -> MasterConf {
         let current = master.current_address();
-        // The old master takes the place of the replica that has replaced it.
+        // During a failover, list the old master as a replica instead of the promoted server.
         let replica = |address: &Address| {
             if address == current { master.profile.address.clone() } else { address.clone() }
         };

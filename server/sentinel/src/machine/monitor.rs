@@ -231,8 +231,8 @@ impl Master {
         let timing = cx.timing;
         let link = self.server.link.subscription_endpoints();
         if let Some(verdict) = self.verdict(cx).filter(|_| link.is_some()) {
-            // The reply contains the offset that a replica needs for a fast failover. Just after startup, poll quickly
-            // to learn when the master has saved its restart rules.
+            // The master's reply contains the offset that a replica must reach for a fast failover. Just after the
+            // master starts, poll quickly to learn when it has saved the settings that make a fast failover safe.
             let is_saving = self.is_alert(cx.steady_ms) && !self.allows_fast_failover;
             let period_ms = if is_saving { QUICK_INFO_MS } else { timing.ping_ms };
             let notice = Notice { verdict, link, ..notice.clone() };
@@ -286,7 +286,7 @@ impl Master {
         self.ask_sentinels(cx, shared, false);
     }
 
-    /// Takes the steps that the opinions of the other Sentinels allow.
+    /// Updates ODOWN, and starts or advances a failover, based on the other Sentinels' latest replies.
     pub(super) fn decide(&mut self, cx: &mut Cx<'_>, shared: &mut Shared) {
         self.check_objectively_down(cx);
         let started = self.start_failover_if_needed(cx, shared) || self.start_handover_if_asked(cx, shared);

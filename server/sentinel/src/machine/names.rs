@@ -41,8 +41,8 @@ impl Machine {
         addresses.filter(is_name).map(|address| address.host.as_str())
     }
 
-    /// Monitors all instances by their IP addresses from now on, and forgets those that have none. Returns false, and
-    /// changes nothing, if a master has none.
+    /// Replaces every instance's host name with its IP address, and forgets instances whose names are unresolved.
+    /// Returns false, and changes nothing, if a master's name is unresolved.
     pub(super) fn replace_names(&mut self, cx: &mut Cx<'_>) -> bool {
         let hosts = cx.hosts;
         let by_ip = |address: &Address| match address.has_name() {

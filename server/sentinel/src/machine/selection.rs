@@ -56,7 +56,7 @@ impl Master {
         suitable.min_by_key(|(_, replica)| rank(replica)).map(|(address, _)| address)
     }
 
-    /// Returns for how long a replica may have been without its master before the master failed.
+    /// Returns how long a replica may have been disconnected before the master failed, and still be promoted.
     fn max_lag_ms(&self) -> i64 {
         self.profile.options.down_after_ms.saturating_mul(10)
     }

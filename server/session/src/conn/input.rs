@@ -8,8 +8,8 @@ use std::io::{self, Read};
 use std::mem;
 use transport::Received;
 
-/// How much is read beyond the end of a large argument. Often, another one follows, and [`Conn::receive_large`] reads
-/// the rest of it without a copy.
+/// Maximum number of bytes to read past the end of a large argument. Another large argument often follows, and leaving
+/// most of it in the socket lets [`Conn::receive_large`] read it without a copy.
 const BEYOND_LARGE_BYTES: usize = 1024;
 
 impl Conn {

@@ -1,4 +1,5 @@
-//! The output of a connection, and the writes that it waits for.
+//! A connection's output buffer. Output can be held back until the writes that it reveals are in the AOF, or are
+//! *committed*: acknowledged by the in-sync replicas. A *ticket* is the write log offset that must be committed first.
 
 use super::{Conn, REPLIES_BYTES};
 use crate::output::REUSED_BYTES_MAX;

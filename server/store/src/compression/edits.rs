@@ -1,7 +1,8 @@
 //! Compresses strings again after commands have edited them in place.
 //!
-//! An edit decodes a compressed string. The string then stays plain for a moment, so that further edits are fast. The additional
-//! memory is work in progress: it has a budget, and evicts no keys. Beyond the budget, the command compresses the string itself.
+//! An edit decompresses a string, which then stays uncompressed for a second so that further edits are fast. The extra
+//! memory does not count toward `maxmemory`, so it causes no evictions, but it is limited by a budget. If the budget is
+//! exhausted, the command recompresses the string immediately.
 
 use crate::Dataset;
 use keyspace::compression::convert_key;
@@ -30,7 +31,7 @@ pub(super) struct EditedStrings(Mutex<Queue>);
 #[derive(Default)]
 struct Queue {
     strings: VecDeque<Edited>,
-    /// The sum of their charges.
+    /// The total extra memory that the queued strings use.
     bytes: usize,
 }
 
@@ -42,7 +43,7 @@ struct Edited {
 }
 
 impl EditedStrings {
-    /// Returns false if the string exceeds the budget.
+    /// Queues a string for recompression. Returns false if that would exceed the budget.
     fn push(&self, string: Edited, budget_bytes: u64) -> bool {
         let mut queue = self.0.lock();
         let fits = (queue.bytes + string.charge.bytes()) as u64 <= budget_bytes;
@@ -81,7 +82,7 @@ impl Dataset {
         let must_compress = match (compressed_bytes, length_class(entry)) {
             (_, None) => false,
             (Some(compressed_bytes), _) => !self.compress_later(db, entry, compressed_bytes),
-            // A growing string is tried whenever its length has doubled.
+            // Try to compress an uncompressed string whenever its length crosses a power of two.
             (None, new_class) => new_class != old_class,
         };
         if must_compress {
@@ -90,7 +91,7 @@ impl Dataset {
         result
     }
 
-    /// Returns false if the budget is used up.
+    /// Schedules the recompression of `entry`. Returns false if the budget is used up.
     fn compress_later(&self, db: usize, entry: &Entry, compressed_bytes: usize) -> bool {
         let (key, due_ms) = (entry.key(), clock::steady_ms() + PLAIN_MS);
         let plain_bytes = entry.unshared_bytes();

@@ -1,5 +1,8 @@
-//! Compression while a dataset is loaded. The loader adopts the dictionary that was saved with the keys. Without one, it trains
-//! as the keys arrive, so that a dataset that fits only when compressed can be loaded.
+//! Compression while a dataset is being loaded. The loader adopts the dictionary that was saved with the keys. If there
+//! is none, it trains one as the keys arrive, so that it can load a dataset that fits in memory only when compressed.
+//!
+//! A *review* samples the values to decide whether to train a new dictionary. A *conversion* recompresses all strings
+//! with the current dictionary.
 //!
 //! All methods require that no slot is locked.
 
@@ -12,9 +15,10 @@ use std::cell::Cell;
 use std::time::Duration;
 use threads::Loading;
 
-/// A loader checks its memory after so many keys or commands.
+/// The number of keys or commands that are loaded between two checks for compression work.
 const ITEMS_PER_CHECK: u32 = 16;
-/// A loader converts for so long at each check. A master disconnects a replica that reads nothing, or confirms nothing after its load.
+/// How long the loader may spend on a conversion at each check. This and `REPLICA_TIMEOUT` are short because a master
+/// disconnects a replica that stops reading, or is slow to acknowledge after loading.
 const LOADER_TIME_SLICE: Duration = Duration::from_millis(10);
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -27,7 +31,7 @@ pub enum LoadedItem {
 }
 
 impl Worker<'_> {
-    /// Continues the conversion while `continues` returns true. Returns whether none is left.
+    /// Continues the conversion while `continues` returns true. Returns true if no conversion is in progress afterward.
     fn convert_while(&mut self, continues: impl Fn() -> bool) -> bool {
         while self.state.conversion.is_some() && continues() {
             self.convert();
@@ -57,8 +61,8 @@ impl Dataset {
         }
     }
 
-    /// Must be called for each item that is loaded into `keyspace`. Continues a conversion. If it returns true, the loader calls
-    /// [`Dataset::review_loaded`] with all its keys in the keyspace.
+    /// Must be called for each item that is loaded into `keyspace`. Advances any running conversion. Returns true if a
+    /// review is due: the loader must then insert its pending keys and call [`Dataset::review_loaded`].
     #[inline]
     pub fn compress_while_loading(&self, keyspace: &Keyspace, item: LoadedItem) -> bool {
         thread_local!(static CALLS: Cell<u32> = const { Cell::new(0) });
@@ -75,7 +79,8 @@ impl Dataset {
         worker.convert_while(|| began.elapsed() < LOADER_TIME_SLICE) && may_train && worker.is_outgrown()
     }
 
-    /// Ends the preference for the loaded dictionary. Waits for DEBUG RELOAD, which loads with exclusive access.
+    /// Stops preferring the dictionary from the loaded files, once loading has ended. Waits for any running DEBUG
+    /// RELOAD.
     pub(super) fn forget_loaded_dictionary(&self) {
         let _background = self.gate.enter_background();
         if self.loading.get() == Loading::No
@@ -102,7 +107,8 @@ impl Dataset {
         worker.try_loaded_dictionary();
         let (metrics, has_dictionary) = (worker.metrics(), worker.state.loaded_dictionary.is_some());
         if has_dictionary && !metrics.is_over_limit() {
-            // The node that saved these keys has reviewed them.
+            // Skip the review, because the node that saved these keys has already checked that the dictionary suits
+            // them.
             worker.state.schedule.note_review(metrics, 0, false);
         } else if metrics.is_tight()
             && worker.convert_while(has_time)

@@ -1,9 +1,11 @@
-//! Keeps the [compression](keyspace::compression) of strings fit for the data: reviews the dictionary, and converts the keys.
+//! Adapts string [compression](keyspace::compression) to the data. A *review* samples the values, and trains a new
+//! dictionary if that would compress them better. A *conversion* then recompresses the existing strings.
 //!
-//! The `compression` thread does this concurrently with commands. A writer can be faster than that thread, so a write that would
-//! fail for lack of memory first waits for it, without blocking its IO thread. A loader does the work itself.
+//! The `compression` thread does this concurrently with commands. Clients can write faster than that thread compresses,
+//! so a write that would fail for lack of memory first waits for the thread, without blocking its IO thread. While a
+//! dataset is loading, the loading thread does the work instead.
 //!
-//! **Invariant:** a thread with the lock of an [`CompressionState`] waits only for slots, and only briefly.
+//! **Invariant:** a thread that holds the lock of a [`CompressionState`] waits only for slot locks, and only briefly.
 
 mod edits;
 mod loading;
@@ -29,7 +31,7 @@ use threads::{Loading, WakeSignal};
 /// The `compression` thread's polling interval while keys are being written. Otherwise, `IDLE_INTERVAL` applies.
 const BUSY_INTERVAL: Duration = Duration::from_millis(10);
 const IDLE_INTERVAL: Duration = Duration::from_millis(100);
-/// Writes stop waiting for a conversion that has left memory above the limit for so many steps in a row.
+/// Writes stop waiting for a conversion once memory usage has stayed above the limit for this many consecutive steps.
 const AWAITED_STEPS: usize = 4096;
 
 #[derive(Default)]
@@ -57,7 +59,7 @@ impl CompressionWork {
     }
 }
 
-/// The part of an [`CompressionState`] that commands read.
+/// The part of a [`CompressionState`] that commands read.
 #[derive(Clone, Copy)]
 struct Status {
     generation: u64,
@@ -223,7 +225,7 @@ impl Dataset {
         }
     }
 
-    /// Returns whether more can be done immediately.
+    /// Performs one step of compression work. Returns whether more can be done immediately.
     fn compress_some(&self, throttle: &mut Throttle) -> bool {
         let mut guard = self.compression_state_of(&self.keyspace);
         if self.loading.get() != Loading::No {
@@ -237,7 +239,7 @@ impl Dataset {
         let has_more_edits = self.compress_edited_string(clock::steady_ms());
         let mut worker = Worker::new(self, &self.keyspace, &mut guard);
         let continues = match worker.convert() {
-            // A review would see only the keys that have been restored so far.
+            // Skip reviews while a backup is being restored, because they would sample only the keys restored so far.
             PassStatus::Complete if self.restore.has_dictionary() && !self.exceeds_memory_limit() => false,
             PassStatus::Complete => {
                 let due = worker.state.schedule.due(&worker.metrics());
@@ -257,7 +259,8 @@ impl Dataset {
             return staged.lock();
         }
         let mut guard = state.lock();
-        // A staged dataset has replaced this one, or its load has failed.
+        // Loading has ended. Adopt the staged state if its dataset has replaced this one, and discard it if the load
+        // failed.
         if self.loading.get() == Loading::No
             && let Some(staged) = staged.lock().take()
             && staged.generation == keyspace.compression().generation()
@@ -267,7 +270,8 @@ impl Dataset {
         guard
     }
 
-    /// Whether memory exceeds `maxmemory` or the container's ceiling. Ignores the allowance of a restore.
+    /// Whether memory usage exceeds `maxmemory` or the limit derived from the container's. Ignores the extra memory
+    /// allowed during a restore.
     pub fn exceeds_memory_limit(&self) -> bool {
         exceeds(self.certainly_counted_bytes(), self.config.settings().maxmemory_bytes)
             || self.lacks_room_for(0)

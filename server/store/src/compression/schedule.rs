@@ -1,4 +1,5 @@
-//! Decides when the dictionary is reviewed.
+//! Decides when to *review* the compression dictionary: sample the values, and train a new dictionary if that would
+//! help. A review can be followed by a *conversion*, which recompresses the existing strings.
 
 use keyspace::compression::DictionaryPreference;
 
@@ -90,7 +91,8 @@ impl Schedule {
         }
     }
 
-    /// Keys that were written meanwhile were not in the sample, so they still count as changes and as growth.
+    /// Records a finished conversion. Keys written during it were not in the review's sample, so they still count as
+    /// changes and as growth.
     pub(super) fn note_conversion(&mut self, metrics: Metrics, took_ms: i64, freed_bytes: u64) {
         self.last.now_ms = metrics.now_ms;
         self.last.used_bytes = self.last.used_bytes.saturating_sub(freed_bytes).min(metrics.used_bytes);

@@ -43,7 +43,8 @@ pub struct IndexContents {
     merge_shares: CostShares,
     graph_shares: CostShares,
     pub(crate) queue: Mutex<Queue>,
-    /// The slot at which the indexer continues to read stale keys.
+    /// The slot at which the indexer resumes reading *stale* keys: changed keys whose values were not queued because
+    /// the queue was full.
     pub(crate) stale_cursor: AtomicUsize,
     pub(crate) journal: Journal,
     readers: Mutex<Readers>,
@@ -116,12 +117,12 @@ impl IndexContents {
         self.unlinked_vectors.load(Relaxed)
     }
 
-    /// Returns an estimate of the memory that is kept only until the indexer has done its work.
+    /// Returns the estimated number of bytes that the indexer will free by processing the pending removals.
     pub(crate) fn garbage_bytes(&self) -> u64 {
         self.queue.lock().garbage_bytes() as u64
     }
 
-    /// Returns an estimate of the memory of removed values that a snapshot keeps.
+    /// Returns the estimated size of the removed values that only `snapshot` keeps alive.
     pub fn kept_bytes(&self, snapshot: &Index) -> u64 {
         self.released_bytes.load(Relaxed).saturating_sub(snapshot.released_bytes())
     }
@@ -201,7 +202,7 @@ impl IndexContents {
         self.queue.lock().mark_applied();
         self.may_merge.store(true, Relaxed);
         self.unmerged_bytes.fetch_add(bytes, Relaxed);
-        // Otherwise, the indexer would take the lock again before a waiting search wakes up.
+        // Unlock fairly. Otherwise, the indexer would take the lock again before a waiting search wakes up.
         MutexGuard::unlock_fair(applying);
         if let Some(mut merges) = self.merges.try_lock() {
             self.merge(&mut merges, bytes.min(MERGE_STEP_BYTES), MERGE_STEP_BYTES, MERGE_STEP_BYTES);

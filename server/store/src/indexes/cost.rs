@@ -87,7 +87,7 @@ impl CostShares {
 pub(super) struct Stopwatch<'s> {
     /// Receives each user's measured time as a weight.
     shares: &'s CostShares,
-    /// The payer, and the CPU time of the thread before its first change.
+    /// The user being charged, and the thread's CPU time when work on that user's changes began.
     running: Option<(ChargedUser, u64)>,
 }
 

@@ -14,7 +14,8 @@ pub(super) struct LoadedGraphs {
 }
 
 impl Indexes {
-    /// Requires: the keys and the indexes of the same file are in place.
+    /// Stores the serialized graphs from a loaded file until they can be restored. Requires: that file's keys and index
+    /// definitions are installed.
     pub fn set_loaded_graphs(&self, parts: Vec<Vec<u8>>) {
         let _charge = QUEUED.charge_blocks(parts.iter().map(Vec::capacity));
         *self.loaded_graphs.lock() =
@@ -29,7 +30,8 @@ impl Indexes {
 
     /// Calls `write` with each part of each graph.
     pub fn save_graphs(&self, mut write: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
-        // A replica rewrites its AOF right after a full sync, when the loaded graphs are not in its indexes yet.
+        // If loaded graphs have not been restored yet, write them back unchanged. This happens when a replica rewrites
+        // its AOF right after a full sync.
         let loaded = self.loaded_graphs.lock().clone();
         if let Some(loaded) = loaded {
             return loaded.parts.iter().try_for_each(|part| write(part));

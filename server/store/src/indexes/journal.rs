@@ -14,9 +14,9 @@ pub struct Journal(Mutex<Entries>);
 
 struct Entries {
     readers: usize,
-    /// The latest writes. **Invariant:** empty without a reader.
+    /// The hashes of the most recently written keys. **Invariant:** empty if there is no reader.
     hashes: VecDeque<u64>,
-    /// The number of all entries so far.
+    /// The total number of writes recorded, including those dropped from `hashes`.
     count: u64,
     memory: MemoryCharge,
 }

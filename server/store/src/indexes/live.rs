@@ -59,8 +59,8 @@ impl LiveIndex {
             self.old_fields = if earlier.scan.lock().is_none() {
                 Some(earlier.definition.field_count())
             } else {
-                // An unfinished post-load scan must keep that status, because graph restoration and readiness wait for
-                // it.
+                // If the scan after a load is unfinished, do not turn it into a `ScanReason::New` scan, because graph
+                // restoration and the readiness check wait for it.
                 self.is_new &= earlier.is_new;
                 earlier.old_fields
             };
@@ -76,7 +76,7 @@ impl LiveIndex {
         self.queue.lock().is_behind()
     }
 
-    /// Whether a search would have to wait for the post-load scan, or for stale keys to be indexed.
+    /// Whether a search would have to wait for the scan after a load, or for changed keys whose indexing was deferred.
     pub fn has_backlog(&self) -> bool {
         !self.is_new && self.scan.lock().is_some() || self.stale_keys() > 0
     }

@@ -6,7 +6,9 @@
 //!  scan of all keys ───┘   slot locked            └─ a search, before it begins
 //! ```
 //!
-//! **Invariant:** a thread that holds the lock of an index waits neither for the gate nor for a slot.
+//! *Stale keys* are changed keys whose indexing was deferred because the queue was full.
+//!
+//! **Invariant:** a thread that holds an index's lock never waits for the exclusive-access gate or for a slot lock.
 
 mod contents;
 mod cost;
@@ -53,7 +55,7 @@ pub struct IndexSet {
     pub catalog: Catalog,
     digest: OnceLock<[u8; 20]>,
     live: ByBytes<Arc<LiveIndex>>,
-    /// The indexes by the length of each of their prefixes, and by the prefix.
+    /// Maps a prefix length, and then a key prefix of that length, to the indexes that cover the prefix.
     by_prefix: BTreeMap<usize, ByBytes<ListSync<Arc<LiveIndex>>>>,
 }
 
@@ -178,7 +180,7 @@ impl Indexes {
         self.set.load().iter().map(|index| index.unlinked_vectors()).sum()
     }
 
-    /// Returns the indexes that are behind.
+    /// Returns the indexes that have so many pending changes that writers must wait.
     pub fn lagging(&self) -> Vec<Weak<LiveIndex>> {
         self.set.load().iter().filter(|index| index.is_behind()).map(Arc::downgrade).collect()
     }

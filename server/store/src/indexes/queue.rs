@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 /// The [`Document::growth_bytes`] at which a document counts as large.
 const LARGE_BYTES: usize = 256 << 10;
-/// The number of recently applied large documents to remember. Another change to one of them is weighed only by its
-/// growth, which is an underestimate if it adds new words.
+/// The number of recently applied large documents to remember. If one of them changes again, only its increase in size
+/// counts as pending work. That is an underestimate if the change introduces new words.
 const RECENT: usize = 4;
 /// The cost of a removal, as the [`Document::growth_bytes`] of a change that takes equally long.
 const REMOVAL_BYTES: usize = 1024;
@@ -29,7 +29,7 @@ pub(crate) static GARBAGE: Account = Account::new();
 
 pub(super) type Key = Arc<[u8]>;
 
-/// The index metrics used to estimate its garbage.
+/// The index metrics used to estimate how much memory deleted documents still occupy.
 #[derive(Default)]
 pub(super) struct Size {
     pub documents: usize,
@@ -47,7 +47,7 @@ pub(crate) struct Queue {
     pending: HashMap<Key, (Option<Document>, usize, ChargedUser)>,
     /// The keys, ordered by the sequence number of their first pending change.
     order: VecDeque<(u64, Key)>,
-    /// The number of the first change that has been taken and is being applied.
+    /// The sequence number of the oldest change that has been popped but not yet applied.
     taken: Option<u64>,
     /// The number of changes so far.
     pushed: u64,
@@ -61,7 +61,9 @@ pub(crate) struct Queue {
     /// The peak capacity of `pending`, because `HashMap::capacity` underreports after removals.
     pending_capacity: usize,
     size: Size,
-    /// The memory of deleted keys in [`QUEUED`], and the part of it in [`GARBAGE`]. Evicting more keys would not free it sooner.
+    /// The memory that deleted keys still occupy in the index. It is charged to [`QUEUED`], and so excluded from
+    /// `maxmemory`, because evicting more keys would not free it sooner. `garbage` is the part that is also in
+    /// [`GARBAGE`].
     deleted: MemoryCharge,
     garbage: MemoryCharge,
     growth: MemoryCharge,
@@ -179,7 +181,8 @@ impl Queue {
         self.work_bytes() > BEHIND_BYTES
     }
 
-    /// Marks a changed key as stale if the queue is full or other keys are already stale. Returns whether it did.
+    /// Marks a changed key as *stale*, to be read and indexed later, if the queue is full or other keys are already
+    /// stale. Returns whether it did.
     pub(super) fn defer(&mut self, key: &[u8]) -> bool {
         if !self.is_behind() && self.stale.len() == 0 {
             return false;

@@ -250,7 +250,7 @@ impl<'a> Keys<'a> {
 
     /// Locks another slot, in any order.
     ///
-    /// Requires: no thread that holds this slot waits for one of those that are locked here.
+    /// Requires: no thread that holds `place` can wait for a slot that this command has locked. That would deadlock.
     pub fn lock_more(&mut self, place: DbSlot) {
         let guard = lock_and_wait(self.data, place, self.rules.writes);
         let (place, many) = ((guard.db_index(), guard.slot()), self.guards.many());

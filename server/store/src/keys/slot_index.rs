@@ -5,7 +5,7 @@ use command_table::DbSlot;
 use protocol::Slot;
 use protocol::slot::SLOT_COUNT;
 
-/// The number of slots in a word.
+/// The number of slots per bitmap word.
 const BITS: usize = u64::BITS as usize;
 const WORDS: usize = SLOT_COUNT / BITS;
 

@@ -36,7 +36,8 @@ pub(super) enum Pressure {
     Overfull,
 }
 
-/// Memory usage within one cgroup limit, excluding work in progress.
+/// Memory usage within one cgroup limit, excluding temporary memory for snapshots, lagging replicas and the cluster
+/// bus.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CgroupMemory {
     pub limit_bytes: u64,
@@ -57,7 +58,8 @@ impl CgroupMemory {
         }
     }
 
-    /// Returns the physical memory that is left for keys, if the group may be filled to `percent`.
+    /// Returns how many bytes of physical memory are available to keys if the cgroup may be filled to `percent` of its
+    /// limit.
     fn room_bytes(&self, percent: u64) -> u64 {
         let left = percent_of(self.limit_bytes, percent).saturating_sub(self.fixed_bytes);
         left.max(percent_of(self.limit_bytes, MIN_ROOM_PERCENT))

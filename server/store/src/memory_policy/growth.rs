@@ -7,7 +7,8 @@ use super::{CgroupLimit, Plan, Sample, URGENT_PERCENT};
 const FREE_GROWTH_PERCENT: u64 = 95;
 /// Above `FREE_GROWTH_PERCENT`, writes may use `1 / ROOM_FRACTION` of the remaining memory.
 const ROOM_FRACTION: u64 = 4;
-/// Writes get more room after this time, even if waste is still being freed.
+/// The limit is recomputed after this time, so that paused writes can resume even if unused memory is still being
+/// released.
 const MAX_WAIT_MS: i64 = 2000;
 
 #[derive(Default)]

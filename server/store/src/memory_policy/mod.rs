@@ -7,6 +7,9 @@
 //! | clients | query and reply buffers, scripts | counts for `maxmemory`, as in Redis |
 //! | work in progress | what a snapshot keeps, the log for lagging replicas, the queues of the bus | writes wait, or the work is given up |
 //! | waste | free memory in resident pages | a purge, or a pass of defragmentation |
+//!
+//! A *purge* returns free pages to the operating system. A defragmentation *pass* traverses all keys, and moves their
+//! allocations out of sparsely used pages.
 
 mod ceiling;
 mod passes;
@@ -107,7 +110,7 @@ impl Sample {
         self.used_bytes.saturating_sub(self.work_bytes() + self.queued_bytes)
     }
 
-    /// Returns the memory in a group, as if there were no work in progress.
+    /// Returns the memory usage under one cgroup limit, excluding work in progress.
     fn group(&self, limit: CgroupLimit) -> CgroupMemory {
         let used_bytes = self.used_bytes.saturating_sub(self.work_bytes());
         let resident_bytes = self.resident_bytes.saturating_sub(self.work_bytes());
@@ -176,7 +179,8 @@ pub struct Plan {
     pub link_limit_bytes: Option<u64>,
     /// The pace of the defragmentation pass, or `None` if no pass should run.
     pub pass: Option<DefragPace>,
-    /// All threads must give their free pages back, and a purge in the background follows.
+    /// Every IO thread must release its free pages, after which a background purge returns them to the operating
+    /// system.
     pub purges_all_threads: bool,
     /// The time until the next sample.
     pub interval: Duration,
@@ -244,7 +248,7 @@ impl Policy {
         if self.continues_pass(sample, may_begin, usage, pressure, settings) {
             plan.pass = Some(self.schedule.pace(usage, pressure, settings));
         }
-        // Some of the pages that a pass has emptied belong to the IO threads.
+        // Purge all threads after a pass, because some of the pages that it emptied belong to the IO threads.
         plan.purges_all_threads = self.purges.is_due(sample) || is_complete && !settings.defrag_always;
         self.plan_eviction(sample, settings, &mut plan);
         self.growth_limit.plan(sample, &mut plan);
@@ -271,7 +275,7 @@ impl Policy {
             PassState::None if !is_due => return may_begin && settings.defrag_always,
             PassState::None if self.schedule.begin(usage, pressure, settings) => return true,
             PassState::None => {}
-            // If the container is still too full, more must be evicted.
+            // Reset the baseline, so that more keys are evicted if the container is still too full.
             PassState::Complete => self.overfull_used_bytes = None,
         }
         self.schedule.note_end(usage, sample.now_ms);
@@ -312,9 +316,10 @@ impl Policy {
 }
 
 fn interval(sample: &Sample, is_near: bool, settings: &Settings) -> Duration {
-    // Each command interrupts the eviction of the `memory` thread until the next sample.
+    // Sample often while evicting, because any command interrupts the `memory` thread's eviction until the next sample.
     let is_evicting = sample.is_eviction_unfinished && sample.at_limit == MemoryLimitAction::Evict;
-    // A snapshot can grow while writes wait for it, or with the first write of a burst.
+    // Also sample often during a snapshot. Its memory can grow while writes are paused, or with the first write of a
+    // burst.
     if is_evicting
         || sample.is_outgrown
         || sample.snapshot_bytes.is_some()

@@ -1,15 +1,17 @@
 //! Decides when a defragmentation pass begins, and how much CPU time it gets.
 //!
-//! A pass cannot free all waste, because some allocations never move and others belong to a snapshot. Leftover waste
-//! therefore triggers another pass only after an exponential backoff. New waste is not subject to the backoff.
+//! A *pass* traverses all keys to reduce *waste*: resident memory that is not in use. It cannot free all waste, because
+//! some allocations never move and others belong to a snapshot. Leftover waste therefore triggers another pass only
+//! after an exponential backoff. New waste is not subject to the backoff.
 
 use super::ceiling::Pressure;
 use config::Settings;
 
-/// The share of CPU time of an urgent pass.
+/// The percentage of a core used by an *urgent* pass, which runs without pauses because memory is short.
 pub const URGENT_PERCENT: u32 = 100;
 
-/// How long waste must persist before a pass starts under low pressure. A purge may release it in the meantime.
+/// How long waste must persist before a pass starts under low pressure. Returning free pages to the operating system
+/// may remove it in the meantime.
 const MIN_WASTE_AGE_MS: i64 = 1000;
 const FIRST_RETRY_MS: i64 = 1000;
 const LAST_RETRY_MS: i64 = 1024 * FIRST_RETRY_MS;
@@ -93,7 +95,7 @@ impl Usage {
 pub(super) struct Schedule {
     /// The waste that the last pass has left.
     left_percent: f64,
-    /// The memory when the running pass began.
+    /// The memory usage when the running pass began.
     before: Usage,
     /// The delay after the running or last pass.
     retry_delay_ms: i64,
@@ -102,8 +104,8 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    /// Must be called regularly while no pass runs. If it returns true, the caller must return free pages, and call
-    /// [`Schedule::begin`].
+    /// Returns whether a pass should begin. If so, the caller must release free pages to the operating system, and then
+    /// call [`Schedule::begin`]. Must be called regularly while no pass runs.
     pub(super) fn is_due(
         &mut self,
         usage: Usage,

@@ -1,4 +1,5 @@
-//! Decides when free memory is returned to the operating system.
+//! Decides when to *purge*: return free pages to the operating system. A purge reduces *waste*, which is resident
+//! memory that is not in use.
 
 use super::Sample;
 use super::ceiling::Pressure;
@@ -52,7 +53,7 @@ impl PurgeSchedule {
         let is_large = free_bytes - self.fixed_bytes > MIN_BYTES.max(used_bytes / MIN_FRACTION);
         self.large_since_ms = self.large_since_ms.or(Some(now_ms)).filter(|_| is_large);
         let is_due = self.large_since_ms.is_some_and(|since_ms| now_ms - since_ms >= MIN_WASTE_AGE_MS);
-        // The purge may end before the next call.
+        // Set this now, because the purge may finish before the next sample could show it running.
         self.was_purging = is_due;
         self.before_purge = (used_bytes, free_bytes);
         is_due

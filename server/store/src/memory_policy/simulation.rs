@@ -43,13 +43,13 @@ struct Snapshot {
 struct Node {
     now_ms: i64,
     key_bytes: u64,
-    /// Waste that a purge returns.
+    /// Memory in free pages, which can be returned to the operating system.
     free_bytes: u64,
-    /// Waste that needs a pass.
+    /// Free memory in partly used pages, which only defragmentation can release.
     gap_bytes: u64,
     lag_bytes: u64,
     snapshot: Option<Snapshot>,
-    /// The keys that the running pass has not visited.
+    /// The size of the keys that the running defragmentation pass has not visited.
     unvisited_bytes: Option<u64>,
     is_written: bool,
     waited_ms: i64,

@@ -1,4 +1,5 @@
-//! Limits work-in-progress memory to what the keys leave free in the container or machine.
+//! Limits the temporary memory of three kinds of *work*: a snapshot, the write log kept for lagging replicas, and the
+//! cluster bus queues. They may use what the keys leave free in the container or machine.
 //!
 //! A snapshot has the lowest priority, because pausing writes is enough to shrink it. Replicas and bus links can only
 //! be disconnected.

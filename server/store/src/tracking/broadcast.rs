@@ -83,7 +83,7 @@ impl Broadcasts {
         self.prefix_count.load(Relaxed)
     }
 
-    /// Adds a client to its prefixes.
+    /// Registers a client as a listener for each of its prefixes.
     pub(super) fn join(&self, session: &Session, options: &TrackingOptions) {
         let listener = Listener { client: session.id(), thread: session.thread(), no_loop: options.no_loop };
         let mut prefixes = self.prefixes.write();

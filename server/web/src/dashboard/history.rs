@@ -11,7 +11,7 @@ const FIELDS_MAX: usize = 32;
 /// The fields of a sample by their names.
 type Fields = BTreeMap<String, f64>;
 
-/// Returns the samples of the node that has this address, oldest first. Stock nodes have none.
+/// Returns the samples of the node at address `named`, oldest first. Redis and Valkey nodes have none.
 pub(super) async fn fetch(poller: &Poller, named: &str) -> Result<Vec<Fields>, Error> {
     let overview = poller.overview(survey::Request::default()).await?;
     let node = overview.servers().find(|node| node.address == named).ok_or(Error::UnknownNode)?;

@@ -2,7 +2,8 @@
 //! add no load.
 //!
 //! Waiting for a node occupies a thread in the runtime's blocking pool. A poller uses at most three: one for its
-//! survey, and one for each kind of single command. Surveys also share a bounded set of additional threads.
+//! `Survey`, which discovers and polls all nodes, and one for each `CommandKind`. Surveys also share a bounded set of
+//! additional threads.
 
 use super::error::Error;
 use super::sessions::Login;
@@ -216,7 +217,7 @@ impl Poller {
 
     /// Sends one command, over a connection of its own.
     ///
-    /// Requires: the address is the seed, or comes from an overview.
+    /// Requires: `address` is this node's own, or was discovered by a poll.
     pub(super) async fn call(
         &self,
         purpose: CommandKind,

@@ -53,7 +53,7 @@ impl Measurement {
         let thread = self.threads.clone();
         let spawned = std::thread::Builder::new().name("http-memory".into()).spawn(move || {
             let _thread = thread;
-            // Count this as search memory, so that it does not cause evictions.
+            // Account for these allocations like those of a running search, so that they do not cause evictions.
             let outcome = memory::as_search(|| measure(&overview, &auth, is_full, &shared));
             let _ = publish(&shared, outcome);
         });

@@ -122,7 +122,7 @@ fn shortage(node: &mut Node, name: &str, value: &str) -> Result<Option<MemorySho
     Ok(Some(MemoryShortage::Evicts(Loss::deletion(&node.address, AffectedData::Evicted, None))))
 }
 
-/// Returns `None` for an invalid value, which the node will refuse.
+/// Converts a `maxmemory` value to bytes. Returns `None` for an invalid value, which the node will reject.
 fn limit_bytes(value: &str, info: &Info) -> Result<Option<u64>, Error> {
     let limit = match value.strip_suffix('%') {
         Some(percent) => {

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!  nodes ──▶ directives, users, roles, passwords, libraries ──▶ stages
-//!  finds and reads them     plan the steps, and refuse             apply, verify and save them, and tell
-//!                           those that lock somebody out           which nodes have the change
+//!  finds and reads them     plan the steps, and reject             applies, verifies and saves the steps,
+//!                           any that lock a client out             and reports which nodes have changed
 //! ```
 //!
 //! Steps are idempotent, so a command can be rerun after any failure.
@@ -91,7 +91,7 @@ fn save(nodes: &Nodes) -> Stage {
     )
 }
 
-/// Returns the only line of a file, or for `-`, a line of the standard input.
+/// Reads a secret from a single-line file, or from standard input if `file` is `-`.
 fn read_secret(file: &Path, what: &str) -> Result<Vec<u8>, Error> {
     let bytes = if file == Path::new("-") {
         prompt::ask_password(&format!("Enter the {what}: ")).unwrap_or_default().into_bytes()

@@ -125,7 +125,7 @@ impl Nodes {
 
     /// Fails if a node that needs the change has joined or restarted since the nodes were found.
     pub(super) fn require_no_newcomer(&self, target: &ChangeTarget, logins: &Logins) -> Result<(), Error> {
-        // Ignore a failed survey: it is no evidence of a new node, and every known node has confirmed its step.
+        // Ignore a discovery failure: it is no evidence of a new node, and every known node has confirmed its step.
         let Ok(now) = Nodes::find(target, logins) else { return Ok(()) };
         match now.chosen().find(|(_, node)| self.all.iter().all(|known| known.run_id != node.run_id)) {
             Some((_, node)) => Err(Error::refused(

@@ -1,4 +1,4 @@
-//! Rotates a password in two steps, without disconnecting clients or replicas.
+//! Rotates a password in two steps, without disconnecting clients or replicas. A link is a connection between nodes.
 //!
 //! ```text
 //!  add-password     all nodes accept both ──▶ all links use the new one
@@ -67,7 +67,7 @@ pub(super) fn keep(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec
             }
         };
         let mut commands = vec![command(&[&"ACL", &"SETUSER", &name, &"resetpass", &rule])];
-        // Without this, the old password would stay in the file, where tools and people look for it.
+        // Also set `requirepass`, or the old password would stay in the config file, where tools and users look it up.
         if name.as_bytes() == DEFAULT_USER && !node.is_sentinel() {
             commands.push(command(&[&"CONFIG", &"SET", &"requirepass", &password]));
             stage.saves = &[SetupCategory::User, SetupCategory::Directive];
@@ -178,7 +178,7 @@ fn sentinel_step(
     is_caller: bool,
 ) -> Result<Option<Step>, Error> {
     let (mut masters, mut changes) = (Vec::new(), Vec::<(String, Command)>::new());
-    // This stage never runs if a server is unreachable.
+    // If a server is unreachable, the run stops before this stage, so skip the lookups that need the servers.
     let has_all_servers = nodes.absent.iter().all(|(_, is_sentinel)| *is_sentinel);
     for master in nodes.masters.clone() {
         if has_all_servers && user_for_master(nodes, at, &master)?.as_deref() == Some(name) {

@@ -52,7 +52,7 @@ pub(super) fn delete(nodes: &Nodes, name: &str) -> Result<Stage, Error> {
                 let text = format!("- {}", client::printable(old));
                 Step::new(at, text, vec![command(&[&"ACL", &"DELROLE", &name])])
             }
-            // The node may not know ACL DELROLE.
+            // Send nothing, because the node may not support ACL DELROLE.
             None => Step::new(at, "no such role".to_owned(), Vec::new()),
         };
         let name = name.as_bytes().to_vec();

@@ -1,4 +1,5 @@
-//! Predicts whether a directive makes a node refuse writes. `maxmemory` is in `directives`, because it can also lose keys.
+//! Predicts whether a directive change will make a node reject writes. The `directives` module checks `maxmemory`
+//! instead, because lowering it can also evict keys.
 
 use super::nodes::Node;
 use client::{Info, attribute};

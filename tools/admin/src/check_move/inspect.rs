@@ -11,7 +11,7 @@ use survey::{Logins, Node, Role};
 const TESTED: [(&str, RangeInclusive<(u32, u32)>); 2] =
     [("Redis ", (7, 0)..=(8, 8)), ("Valkey ", (8, 0)..=(9, 1))];
 
-/// Modules that come with Redis or Valkey, and matter only through their commands and keys.
+/// Modules bundled with Redis or Valkey. They block a migration only if unsupported commands or key types are in use.
 const BUNDLED_MODULES: [&str; 4] = ["json", "lua", "timeseries", "vectorset"];
 
 /// Prefixes of the commands that bundled modules use internally.
@@ -119,7 +119,7 @@ impl Inspector<'_> {
         Ok(None)
     }
 
-    /// Returns null if the node refuses the command.
+    /// Runs a command. If the node rejects it, records a finding and returns null.
     fn ask(&mut self, command: &[&str]) -> CheckResult<Value> {
         let reply = self.client.call(command);
         Ok(self.unless_refused(&command.join(" "), reply)?.unwrap_or(Value::Null))
@@ -208,7 +208,7 @@ impl Inspector<'_> {
         Ok(())
     }
 
-    /// Returns the lines of ACL LIST, and `masteruser`.
+    /// Checks the directives and ACLs. Returns the lines of ACL LIST and the value of `masteruser`.
     fn configuration(&mut self) -> CheckResult<(Vec<String>, String)> {
         let directives = self.ask(&["CONFIG", "GET", "*"])?;
         let directives = directives.items().chunks_exact(2).map(|pair| (pair[0].text(), pair[1].text()));

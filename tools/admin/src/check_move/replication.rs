@@ -15,7 +15,8 @@ pub(super) fn inspect(
     report: &mut Report,
 ) -> Result<(), ClientError> {
     for command in ["PSYNC", "REPLCONF"] {
-        // Without arguments, neither does anything. A server looks a command up before it checks the user's permissions.
+        // Without arguments, neither command has any effect. NOPERM also proves that the command exists, because a
+        // server looks it up before checking permissions.
         match client.call(&[command]) {
             Err(ClientError::Reply(text)) if text.starts_with("NOPERM") || text.contains("wrong number") => {}
             Err(ClientError::Reply(_)) => {

@@ -12,10 +12,11 @@ const MULTI_DB_COMMANDS: [&str; 2] = ["move", "swapdb"];
 const WHOLE_KEYSPACE_COMMANDS: [&str; 6] = ["dbsize", "flushall", "flushdb", "keys", "randomkey", "scan"];
 /// The approximate length of a line of CLIENT LIST.
 const CLIENT_LINE_BYTES: u64 = 500;
-/// A reply of this size is requested even from a full cache.
+/// Up to this estimated reply size, CLIENT LIST is sent even if the server is near `maxmemory`.
 const SMALL_REPLY_BYTES: u64 = 1 << 20;
 
-/// Finds the databases that clients have selected. One that holds a job queue is empty most of the time.
+/// Reports clients that have selected a database other than 0. Key counts alone would miss a database that is usually
+/// empty, such as a job queue.
 pub(super) fn inspect_clients(
     client: &mut Client,
     info: &Info,
@@ -48,7 +49,7 @@ pub(super) fn inspect_clients(
     Ok(())
 }
 
-/// `info` is the reply to `INFO all`.
+/// Reports the databases and commands in use that a cluster restricts. `info` is the reply to `INFO all`.
 pub(super) fn inspect(info: &Info, abilities: ServerChecks, report: &mut Report) {
     for (db, keys) in info.databases().filter(|&(db, keys)| db > 0 && keys > 0) {
         let text = format!("database {db} has {}, but {ONLY_DATABASE_0}", plural(keys, "key"));

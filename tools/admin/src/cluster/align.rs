@@ -149,7 +149,7 @@ impl SettingChange {
     }
 }
 
-/// Fills [`Member::planned`].
+/// Records the directive values that the node will receive in [`Member::planned`].
 fn note_directives(member: &mut Member, gaps: &[MissingSetting<'_>]) -> Result<(), Error> {
     for gap in gaps.iter().filter(|gap| gap.topic == SetupCategory::Directive) {
         let mut value = String::from_utf8_lossy(gap.wanted).into_owned();

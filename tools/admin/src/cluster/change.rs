@@ -74,7 +74,8 @@ impl<'a> ClusterOperation<'a> {
         })
     }
 
-    /// Waits for failovers to end, and repairs the slots that have an owner. Fails if a slot has none.
+    /// Waits for failovers to end, and repairs slots left behind by interrupted migrations. Fails if any slot has no
+    /// owner.
     pub(super) fn prepare(&mut self) -> Result<(), Error> {
         self.wait(steady::obstacle)?;
         if let count @ 1.. = self.cluster.uncovered().len() {

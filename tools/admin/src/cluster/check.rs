@@ -29,7 +29,8 @@ pub(super) fn survey_for_report(seed: &Address, auth: &Auth) -> Result<Survey, E
     Ok(survey)
 }
 
-/// Waits until the nodes belong to one cluster and agree, and each has a link to all others. They may refuse writes.
+/// Waits until the nodes form one cluster, agree on its configuration, and are all connected to each other. Does not
+/// require them to accept writes.
 pub(super) fn wait_healthy(
     addresses: &[Address],
     auth: &Auth,

@@ -50,7 +50,8 @@ pub(super) fn run(changer: &mut ClusterOperation<'_>, name: &str) -> Result<(), 
     Ok(())
 }
 
-/// Without a majority of the masters, the running nodes may not know the last failover or resharding.
+/// Prints a warning if at least half of the masters are unreachable, because the running nodes may then have missed the
+/// last failover or resharding.
 fn warn_of_missed_changes(cluster: &Cluster, winner: &Address, is_balas: bool) {
     let has_slots = |node: &&Node| node.slot_count() > 0;
     let absent = cluster.absent.iter().map(|absent| &absent.node).filter(has_slots).count();

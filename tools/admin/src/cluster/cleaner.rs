@@ -1,7 +1,7 @@
 //! The process that removes a temporary cluster: it kills the nodes and removes the directory.
 //!
-//! It does so when its standard input is closed, which also happens if `run` is killed, or when the directory is gone. The
-//! nodes include those that the user's command has started again.
+//! Cleanup starts when this process's standard input closes, as it does if `balas cluster run` is killed, or when the
+//! directory disappears. Nodes that the user's command has restarted are killed too.
 
 use local::dir::{Deployment, DeploymentDir, NodeDir};
 use local::process;
@@ -25,7 +25,7 @@ pub(super) const PREFIX: &str = "balas-run-";
 const POLL: Duration = Duration::from_millis(100);
 const KILL_TIMEOUT_MS: u64 = 10_000;
 
-/// The process that calls [`run`].
+/// A handle to the child process that executes [`run`]. Dropping it triggers the cleanup and waits for it.
 pub(super) struct Cleaner(Child);
 
 impl Cleaner {
@@ -57,7 +57,7 @@ impl NodeProcess {
         Some(NodeProcess { pid, identity: ProcessIdentity::of(pid, &node.path)? })
     }
 
-    /// Returns false if the process has ended.
+    /// Kills the process. Returns false if it has already exited.
     fn kill(&self) -> bool {
         self.identity.runs_as(self.pid) && kill(self.pid, Signal::SIGKILL).is_ok()
     }

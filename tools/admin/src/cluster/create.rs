@@ -12,13 +12,14 @@ use operations::plan;
 use operations::{creator, losses};
 use survey::{Error, Interrupt, Survey};
 
-/// The time for the nodes to agree, and for the replicas to connect.
+/// The timeout for the nodes to agree and the replicas to connect.
 const HEALTHY_TIMEOUT_MS: u64 = 60_000;
 
 pub(super) fn run(args: &Create, interrupt: &Interrupt) -> Result<(), Error> {
     let mut draft = PlannedCluster::new(&args.nodes, usize::from(args.replicas), &args.login.auth()?)?;
     let plan = draft.plan()?;
-    // The nodes have no keys, and `--replicas` asks for copies of the masters.
+    // Permit the planned losses. The nodes have no keys, so only the function libraries of future replicas can be lost,
+    // and `--replicas` explicitly asks for those nodes to become copies of their masters.
     let permit = LossPermit::of(&plan.losses);
     let Some(approval) = plan.approve_briefly(&permit, args.consent)? else { return Ok(()) };
     let survey = draft.create(&approval, interrupt)?;

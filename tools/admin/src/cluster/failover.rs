@@ -42,17 +42,18 @@ struct FailoverRun<'a> {
     replicas: Vec<Address>,
     /// All keys of the test begin with this prefix.
     prefix: String,
-    /// The victim replicates synchronously and has no warning, so a lost write fails the test.
+    /// Whether the victim replicates synchronously and reports no replication warning. If so, a lost write fails the
+    /// test.
     promises_no_loss: bool,
     has_killed: AtomicBool,
 }
 
 /// The effects of killing the master.
 struct Outage {
-    /// The time until another node marked it as failed. `None` if it was replaced before the node timeout.
+    /// The time until a replica marked the master as failed. `None` if the master was replaced before the node timeout.
     detected_ms: Option<u64>,
     promoted: Address,
-    /// The time until that replica answered as the master.
+    /// The time until the promoted replica replied as a master.
     promoted_ms: u64,
     /// The time until its slots were writable again. `None` if the new master has too few replicas for that.
     writable_ms: Option<u64>,
@@ -185,7 +186,7 @@ impl<'a> FailoverRun<'a> {
         format!("{}:{i}", self.prefix)
     }
 
-    /// Returns a key in a slot of the victim that is not one of the [`KEYS`].
+    /// Returns a key that hashes to one of the victim's slots and differs from the [`KEYS`] test keys.
     fn probe_key(&self) -> String {
         let keys = (KEYS..).map(|i| self.key(i));
         let mut owned = keys.filter(|key| self.node.owns(protocol::slot_of(key.as_bytes()).get()));

@@ -47,9 +47,9 @@ struct Progress {
     slots: u64,
     slots_total: u64,
     keys: u64,
-    /// Unknown during a repair.
+    /// The total number of keys to move. Unknown during a repair.
     keys_total: Option<u64>,
-    /// The keys of the slots that have moved.
+    /// The number of keys in slots that have finished moving.
     settled_keys: u64,
     /// Whether some keys will be moved later by a different method, whose speed is unknown.
     has_later_keys: bool,

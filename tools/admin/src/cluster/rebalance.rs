@@ -83,7 +83,7 @@ fn weight_of(cluster: &Cluster, master: usize, given: &[(String, f32)]) -> f32 {
     given.iter().rfind(applies).map_or(1.0, |(_, weight)| *weight)
 }
 
-/// Returns `None` if only the number of slots matters.
+/// Measures the load of each slot. Returns `None` when balancing by slot count.
 fn measure(
     cluster: &mut Cluster,
     args: &Rebalance,

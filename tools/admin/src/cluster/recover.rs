@@ -67,7 +67,8 @@ pub(super) fn run(args: &Recover) -> Result<(), Error> {
     conclude(changer, &outage)
 }
 
-/// Fails if `--promote` names a node that cannot replace a lost master. An earlier run may have promoted it.
+/// Fails if `--promote` names a node that cannot replace a lost master. Masters are accepted, because an earlier run
+/// may have promoted them.
 fn check_named(cluster: &Cluster, outage: &Outage, named: &[Node]) -> Result<(), Error> {
     for node in named.iter().filter(|node| cluster.find_master(&node.id).is_none()) {
         let shard =
@@ -177,7 +178,7 @@ fn candidates_table(shard: &LostShard) -> Table {
     table
 }
 
-/// Says which writes can be lost.
+/// Describes the writes that may be lost by promoting `chosen`.
 fn risk(shard: &LostShard, chosen: &Candidate) -> String {
     if chosen.is_blank(shard.master_offset) {
         return "It has no data: all keys of this shard are lost.".into();
@@ -193,7 +194,7 @@ fn risk(shard: &LostShard, chosen: &Candidate) -> String {
     .to_owned();
     let newest =
         shard.candidates.iter().filter(|other| other.is_ahead_of(chosen)).map(|other| other.offset).max();
-    // The offset of a replica that has restarted can belong to another history.
+    // A restarted replica may have a different replication ID, so its offset is not comparable with the master's.
     let announced = (chosen.link != Link::NeverUp).then_some(shard.master_offset);
     if let Some(offset) = newest.max(announced).filter(|&offset| offset > chosen.offset) {
         text += &format!(

@@ -54,7 +54,7 @@ impl Report {
         }
     }
 
-    /// A standalone server has no slots, and its run ID stands in for the node ID.
+    /// Creates the report for a standalone server, which has no slots. Its run ID is used as the node ID.
     pub(super) fn of_server(survey: &Survey, address: &Address, info: &Info) -> Report {
         let node = NodeReport {
             id: info.text("run_id").to_owned(),

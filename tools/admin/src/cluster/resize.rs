@@ -17,7 +17,7 @@ use survey::table::plural;
 use survey::{Error, Interrupt};
 
 const NODE_ID_LEN: usize = 40;
-/// How long to wait for an up-to-date synchronous master to drop a replica that has just failed.
+/// How long to wait for a synchronous master to remove a just-failed replica from its in-sync set.
 const DROP_MS: u64 = 3000;
 
 pub(super) fn run(command: ResizeCommand, interrupt: &Interrupt) -> Result<(), Error> {
@@ -37,7 +37,7 @@ fn add_node(args: &AddNode, interrupt: &Interrupt) -> Result<(), Error> {
     if args.replica {
         changer.wait(steady::obstacle)?;
         let id = Member::connect_checked(&args.node, &changer.cluster.auth)?.node.id;
-        // After the timeout, the missing node counts as lost.
+        // On timeout, assume that the missing node will not return, and continue.
         changer
             .wait_at_most(steady::TIMEOUT_MS, |cluster| doubt_about_master(cluster, &id))
             .or_else(|_| interrupt.check())?;
@@ -164,7 +164,8 @@ fn enlist(cluster: &mut Cluster, mut new: Member) -> Result<usize, Error> {
         let reason = "belongs to the cluster, but has not answered at its address there";
         return Err(Error::refused(&new.node.address, reason));
     }
-    // After an interruption, or a removal while it was down, the node knows this cluster.
+    // The node may already know this cluster's nodes, if an earlier run was interrupted or it was removed while down.
+    // Only unrelated nodes disqualify it.
     let is_stranger =
         |line: &Node| !["myself", "handshake", "noaddr"].iter().any(|flag| line.is(flag)) && !is_known(line);
     let content = if new.node.master.as_ref().is_some_and(|id| cluster.successor(id).is_some()) {
@@ -173,7 +174,7 @@ fn enlist(cluster: &mut Cluster, mut new: Member) -> Result<usize, Error> {
     } else if new.view.nodes.iter().any(is_stranger) {
         Some("knows other nodes")
     } else if new.node.is_master() || !cluster.is_known_to(&new) {
-        // If the node had slots, either it or their current owner would delete its keys.
+        // Require an empty node. If it claimed slots, the ownership conflict would make one side delete its keys.
         membership::own_data(&mut new)?
     } else {
         None
@@ -194,7 +195,7 @@ fn remove_node(args: &RemoveNode, interrupt: &Interrupt) -> Result<(), Error> {
     }
     changer.leaving = Some(node.id.clone());
     if changer.cluster.find(&node.id).is_none() {
-        // The cluster does not become steady while a master waits for this node.
+        // Fail early if a master is waiting for this unreachable node, because the cluster would never stabilize.
         changer.wait_at_most(DROP_MS, |cluster| {
             membership::require_not_awaited(cluster, &node.id).err().map(|error| error.to_string())
         })?;
@@ -219,7 +220,7 @@ fn remove_node(args: &RemoveNode, interrupt: &Interrupt) -> Result<(), Error> {
     Ok(())
 }
 
-/// Handles a node that the cluster does not know. If an earlier run has not reset it, it still knows the cluster.
+/// Finishes removing a node that the cluster has already forgotten. Resets the node if an interrupted run did not.
 fn finish_removal(changer: &mut ClusterOperation<'_>, name: &str) -> Result<(), Error> {
     if let Ok(address) = name.parse::<Address>() {
         let ClusterOperation { cluster, plan, .. } = changer;

@@ -93,7 +93,7 @@ fn wait(
             kill(Pid::from_raw(child.id() as i32), signal)?;
         }
         cluster.remove_zombies();
-        // Nothing interrupts this pause.
+        // This cannot fail, because the default `Interrupt` never fires.
         let _ = pause(POLL_MS, &Interrupt::default());
     }
 }

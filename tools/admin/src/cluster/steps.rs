@@ -25,7 +25,7 @@ pub(super) struct Runner<'a, 'i> {
 }
 
 impl Runner<'_, '_> {
-    /// Returns `false` for a dry run.
+    /// Shows the plan, asks for approval and runs the steps. Returns `false` for a dry run.
     pub(super) fn approve_and_run(&mut self, steps: &[Step]) -> Result<bool, Error> {
         let mut permit = membership::KEEP_ALL_KEYS;
         steps.iter().try_for_each(|step| self.describe(step, &mut permit))?;
@@ -94,7 +94,7 @@ impl Runner<'_, '_> {
                     ));
                 }
                 plan.steps.extend(warning_of_refusals(cluster, node));
-                // The keys of a master move away first.
+                // Removing a running master loses nothing, because its slots are migrated first.
                 if cluster.find_master(&node.id).is_none() {
                     plan.losses.extend(losses::of_removal(cluster, &node.id)?);
                 }
@@ -166,7 +166,7 @@ fn prepare_to_join(
         cluster.members[new].refresh()?;
     }
     let [first, new] = cluster.pair(0, new);
-    // A master that refuses writes gets the functions with its slots.
+    // A master with too few replicas rejects writes, so its functions are copied later, during slot migration.
     let gets_functions = stays_master && !new.lacks_replicas();
     if membership::renew_id(new)? {
         print_line!("{} has been in a cluster before. Its new ID is {}.", new.node.address, new.node.id);
@@ -194,7 +194,7 @@ fn wait_for_data(changer: &mut ClusterOperation<'_>, replica: &Address) -> Resul
     }
 }
 
-/// Returns a warning if the master of a running replica refuses writes without it.
+/// Returns a warning if removing this running replica would make its master reject writes.
 fn warning_of_refusals(cluster: &mut Cluster, replica: &Node) -> Option<String> {
     let id = replica.master.as_ref()?;
     let master = cluster.find_master(id)?;

@@ -1,6 +1,7 @@
 //! A deployment in a temporary directory, removed when the process that started it exits.
 //!
-//! On Linux, the kernel kills the nodes when this process ends. The [cleaner](super::cleaner) does the rest.
+//! On Linux, the kernel kills the nodes when this process exits. The [cleaner](super::cleaner) kills any remaining
+//! nodes and removes the directory.
 
 use super::cleaner::{Cleaner, PREFIX};
 use super::up;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  args       the definitions for clap        ─┐            ┌─▶ help, suggest
-//!  stock      the roles that Redis has, too    ├─▶ tree() ──┼─▶ completions, man
+//!  stock      the Redis-compatible commands    ├─▶ tree() ──┼─▶ completions, man
 //!  guide      the groups and the examples     ─┘            └─▶ reference
 //! ```
 
@@ -82,7 +82,7 @@ pub fn is_command(words: &[&str]) -> bool {
 }
 
 pub(crate) fn completion_script(shell: Shell) -> String {
-    // The script for zsh would expect a subcommand only after the arguments.
+    // Omit the positional arguments of commands with subcommands, or zsh would complete a subcommand only after them.
     let mut tree =
         visible(&definitions(), |command, arg| !(command.has_subcommands() && arg.is_positional()));
     let mut script = Vec::new();

@@ -28,7 +28,7 @@ pub(super) fn try_parse(args: &[OsString]) -> Result<Command, clap::Error> {
     })
 }
 
-/// As in `redis-cli`, `-h` names the host if a value follows it. Otherwise, it asks for help.
+/// Rewrites `-h VALUE` to `--host VALUE`, to match `redis-cli`. Returns `None` if no `-h` is followed by a value.
 fn with_host_option(args: &[OsString]) -> Option<Vec<OsString>> {
     let at =
         args.windows(2).position(|pair| pair[0] == "-h" && !pair[1].as_encoded_bytes().starts_with(b"-"))?;
@@ -54,7 +54,8 @@ fn explain(mut error: clap::Error, args: &[OsString], server_has: fn(&str) -> bo
         (ErrorKind::InvalidSubcommand, Some(word)) if !asks_for_overview => {
             print_error!("{}", unknown_command(&tree, command, &word, server_has));
         }
-        // The commands with parsers of their own come here only for their help.
+        // Commands with their own parsers, such as `cli`, are unknown to clap, and reach this point only as help
+        // requests.
         (ErrorKind::DisplayHelp | ErrorKind::InvalidSubcommand, _) => return help::print(command),
         (ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand, _) => {
             print_error!("{}", help::of(command).render_help().to_string().trim_end());
@@ -79,7 +80,7 @@ fn explain(mut error: clap::Error, args: &[OsString], server_has: fn(&str) -> bo
             print_error!("{}", error.to_string().trim_end());
         }
     }
-    // For `diff`, 1 means that the data differs.
+    // `diff` needs another error code, because its exit code 1 means that the data differs.
     if begins_with("diff") { ExitCode::from(backup::diff::ERROR_EXIT_CODE) } else { ExitCode::FAILURE }
 }
 

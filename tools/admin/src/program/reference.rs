@@ -30,7 +30,8 @@ pub fn reference_page() -> String {
     page
 }
 
-/// `shared` are the rows of the connection options.
+/// Renders one command's section. `shared` holds the table rows of the connection options, which are replaced by a
+/// link.
 fn section(command: &Command, shared: &[String]) -> String {
     let usage = help::usage(command).replace("\n       ", "\n");
     let mut text =

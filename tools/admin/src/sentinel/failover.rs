@@ -84,7 +84,7 @@ pub(super) fn select_master(group: &SentinelGroup, wanted: Option<&str>) -> Resu
     }
 }
 
-/// The group may be in production, so a script must confirm this, too.
+/// Shows the plan and asks for confirmation. Scripts must pass `--yes`, because the group may be in production.
 fn approve(
     args: &SentinelFailoverTest,
     name: &str,

@@ -1,7 +1,7 @@
 //! Runs a planned failover and waits for it to complete.
 //!
-//! The planned failover is SENTINEL FAILOVER … COORDINATED: the master holds its writes, and hands its role over only when the
-//! replica has them all. The Sentinel completes or aborts it, whatever happens to this process.
+//! The preferred method is SENTINEL FAILOVER … COORDINATED: the master pauses writes, and hands over its role only
+//! after the replica has caught up. The Sentinel completes or aborts this failover even if this process exits.
 //!
 //! Redis Sentinels support only plain SENTINEL FAILOVER, after which the old master accepts writes for up to ten
 //! seconds and then loses them. That failover cannot be canceled, so this process protects the writes itself:
@@ -41,7 +41,7 @@ const ELECTION_MS: u64 = 3000;
 pub(super) enum FailoverMethod {
     /// The given Sentinel coordinates the failover.
     Coordinated { sentinel: Address, aborts_soon: bool },
-    /// This process pauses the writes. The text says why no Sentinel can.
+    /// This process pauses the writes. The string explains why no Sentinel can coordinate the failover.
     Paused(String),
     /// SENTINEL FAILOVER alone, which loses writes.
     Forced,
@@ -190,7 +190,7 @@ impl Handover<'_> {
             Ok(_) => {}
         }
         let outcome = self.pause_until_outcome(sentinel.address(), old, interrupt)?;
-        // The Sentinels can disconnect this client meanwhile.
+        // Retry, because the Sentinels can disconnect this client when they reconfigure the server.
         wait_until_solved("the old master", TIMEOUT_MS, POLL_MS, &Interrupt::default(), || {
             self.release(&outcome).map_err(|error| error.to_string())
         })?;
@@ -243,7 +243,8 @@ impl Handover<'_> {
     /// Returns `None` while the failover is in progress.
     fn outcome(&self, sentinel: &mut Client) -> Result<Option<Outcome>, Error> {
         let entry = Info::from_pairs(&sentinel.request(&["SENTINEL", "MASTER", self.name])?);
-        // A stock Sentinel names the promoted replica here before it does so in the entry.
+        // A Redis or Valkey Sentinel reports the promoted replica in GET-MASTER-ADDR-BY-NAME before it does in SENTINEL
+        // MASTER.
         let master = master_address(sentinel, self.name)?;
         if master != *self.old {
             return Ok(Some(Outcome::Promoted(master)));
@@ -288,7 +289,7 @@ fn pause_writes(master: &mut Client) -> Result<(), Error> {
     Ok(())
 }
 
-/// Takes a survey, and leaves out all masters except `name`.
+/// Polls the Sentinels and servers, keeping only the master `name` in the seed Sentinel's views.
 pub(super) fn survey_of(name: &str, seed: &Address, logins: &Logins) -> Result<SentinelGroup, Error> {
     let mut group = check::survey(seed, logins)?;
     group.first.views.retain(|view| view.name() == name);

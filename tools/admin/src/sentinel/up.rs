@@ -1,7 +1,7 @@
 //! `up`: starts a master, replicas and Sentinels on this machine, which are new or already exist in the directory.
 //!
 //! 1. Find the nodes in the directory, or create the directories of new ones. Renew certificates that expire soon.
-//! 2. Start the servers that do not run, and wait until the master knows its replicas. Sentinels find replicas there.
+//! 2. Start the stopped servers, and wait until the master lists its replicas, which is how Sentinels discover them.
 //! 3. Start the Sentinels that do not run, and wait until a failover would succeed.
 //! 4. Print the nodes. With `--detach`, end here.
 //! 5. Print the state until Ctrl-C, and then stop the Sentinels and the servers.
@@ -89,7 +89,7 @@ fn still_discovering(group: &SentinelGroup, dir: &DeploymentDir) -> Option<Strin
     Some(format!("Sentinel {address} does not know all replicas and Sentinels"))
 }
 
-/// Waits until the master of new servers knows all replicas. It lists them before their first sync ends.
+/// Waits until a new deployment's master lists all replicas. Their initial sync may still be running.
 fn wait_for_replicas(dir: &DeploymentDir, auth: &Auth, interrupt: &Interrupt) -> Result<(), Error> {
     let master = dir.nodes[0].address();
     let replicas = dir.with_role(Role::Server).count() as u64 - 1;

@@ -76,7 +76,7 @@ pub struct Args {
     pub(super) login: SentinelLogin,
 }
 
-/// The settings for one side. They replace its URI and the options for both sides.
+/// The settings for one side of the comparison. They override its URI and the shared options.
 pub(super) struct SideSettings {
     pub access: ConnectionSettings,
     pub master: Option<String>,

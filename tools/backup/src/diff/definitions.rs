@@ -1,4 +1,4 @@
-//! The function libraries and the search indexes of a side.
+//! Collects and compares the function libraries and search indexes of the two sides (A and B) of a diff.
 
 use super::report::{NAMES, Report};
 use crate::contents::library_name;
@@ -14,7 +14,7 @@ use survey::Error;
 /// The libraries or the indexes of one node or file.
 #[derive(Clone, PartialEq, Default)]
 struct DefinitionMap {
-    /// The content of each name. `None` if it cannot be read.
+    /// Each library's code or index's fingerprint, keyed by name. `None` if it cannot be read.
     contents: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     /// Why the list may be incomplete.
     gap: Option<String>,
@@ -98,10 +98,11 @@ pub(super) fn compare(sides: [&[Definitions]; 2], report: &mut Report) {
     }
 }
 
-/// Returns the number of equal ones.
+/// Compares the libraries or indexes by name, and returns how many are equal.
 ///
-/// Each master needs its own copy, so B differs if it only partly has what all of A has. If A only partly has it, B loses
-/// nothing: a backup has the same gaps, and a restore fills them.
+/// Each master needs its own copy, so a definition that is on all shards of A but only some shards of B is a
+/// difference. If A itself has it on only some shards, that is just noted: a backup of A has the same gaps, and a
+/// restore fills them.
 fn compare_named(
     kind: &'static str,
     plural: &str,

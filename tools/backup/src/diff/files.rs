@@ -1,4 +1,4 @@
-//! A side that is a backup, an RDB file, or a directory of RDB files.
+//! The file-based side of a diff: a backup, an RDB file, or a directory of RDB files.
 
 use super::args::Args;
 use super::definitions::Definitions;

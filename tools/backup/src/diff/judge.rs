@@ -33,7 +33,7 @@ pub(super) struct Rechecker<'j> {
     pub progress: &'j Progress,
 }
 
-/// The keys that wait for a verdict.
+/// The mismatched keys that are waiting to be rechecked.
 pub(super) struct Queue {
     slots: [SlotSet; 2],
     suspects: Vec<SuspectKey>,
@@ -79,7 +79,8 @@ impl Rechecker<'_> {
         queue.suspects.push(SuspectKey::new(db, key.to_vec(), sides, is_file));
         queue.name_bytes += key.len();
         if queue.suspects.len() >= SUSPECTS_MAX || queue.name_bytes >= NAME_BYTES_MAX {
-            // Leave constantly changing keys for the end, when rounds are short.
+            // Resolve only half of the queue. Constantly changing keys then stay until the end, when fewer keys remain
+            // and recheck rounds are faster.
             self.decide(queue, queue.suspects.len() / 2)?;
         }
         Ok(())

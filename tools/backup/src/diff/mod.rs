@@ -5,8 +5,8 @@
 //!                 ╰─▶ definitions ──────────────────────────────────────────────────────────▶
 //! ```
 //!
-//! **Invariant:** the exit code is 0 only if each key in the scope was read on both sides. All else is an error, or a gap in
-//! the report.
+//! **Invariant:** the exit code is 0 only if every selected key was read on both sides. Anything that could not be read
+//! causes an error, or is listed in the report as not compared.
 
 mod args;
 mod definitions;
@@ -97,7 +97,7 @@ fn compare_sides(sides: &mut [Side; 2], databases: Option<[u64; 2]>, args: &Args
     let inventories = in_parallel(sides.iter_mut().zip(&scopes), |(side, scope)| {
         progress.abort.watch(side.read(scope, &progress))
     })?;
-    // A failover during the scan can have made a replica the master of the other side.
+    // Check again, because after a failover during the scan, both sides may refer to the same node.
     check_distinct(sides, databases)?;
     report.sides = sides.each_ref().map(Side::description);
     sides.iter().zip(NAMES).for_each(|(side, name)| note_servers(side, name, &slots, &mut report));

@@ -11,7 +11,7 @@ pub(super) struct Progress {
     pub bar: ProgressBar,
     /// Set when either side has failed permanently.
     pub abort: AbortFlag,
-    /// For `--progress`.
+    /// Times the progress lines. `None` without `--progress`.
     watch: Option<Stopwatch>,
     next_line_s: AtomicU64,
 }

@@ -1,4 +1,4 @@
-//! A side that is a running server, a Sentinel group or a cluster.
+//! The live side of a diff: a running server, Sentinel group or cluster.
 
 use super::args::{Args, SideSettings};
 use super::definitions::Definitions;
@@ -27,7 +27,7 @@ pub(super) struct Servers {
     pub deployment: Deployment,
     /// Whether to read only the seed, rather than its whole deployment.
     pub only_node: bool,
-    /// Empty after an error.
+    /// The connected nodes. Cleared after an error, so that the next attempt reconnects.
     pub nodes: Vec<Node>,
     /// The databases that were not read completely, with the reasons.
     pub gaps: BTreeMap<u64, String>,
@@ -94,7 +94,7 @@ impl Servers {
     /// Disconnects, and returns a warning for each node that has evicted keys while it was read.
     pub(super) fn finish(&mut self) -> Vec<String> {
         for node in &mut self.nodes {
-            // If the node is gone, its last count is used.
+            // Update the eviction count. If the node is unreachable, keep the last known value.
             let _ = node.reader.refresh();
         }
         self.disconnect();
@@ -209,7 +209,7 @@ impl Servers {
         check_layout(&self.nodes, &layout, &self.deployment.seed)
     }
 
-    /// Reads keys, each with its database.
+    /// Reads the given `(database, key)` pairs, and returns the results in the same order.
     pub(super) fn read_keys(&mut self, keys: &[(u64, &[u8])]) -> Result<Vec<KeyReading>, Error> {
         self.retry(|Servers { nodes, .. }| {
             let mut groups = BTreeMap::<_, Vec<usize>>::new();

@@ -53,8 +53,9 @@ impl Changes {
         plan
     }
 
-    /// Lists the keys that will be lost. `--replace` guarantees that no old key remains, so this includes the doubtful
-    /// slots, which the permit does not cover.
+    /// Lists the keys that will be lost. `--replace` guarantees that no old key remains, so this includes keys in
+    /// `doubtful` slots, which the files may not cover. The `LossPermit` excludes those slots, so such a plan is
+    /// rejected.
     fn lost_keys(&self, target: &Target, job: &Job, effect: Effect) -> Vec<Loss> {
         let mut losses = Vec::new();
         for master in &target.masters {

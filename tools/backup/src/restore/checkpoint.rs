@@ -1,6 +1,6 @@
 //! Records the progress of a restore. The checkpoint is stored on the target, so the backup can be read-only and the
-//! restore can resume from any machine. It is the RESTORE-STATE note of each master, and also a key if any master lacks
-//! that command.
+//! restore can resume from any machine. Each master stores it as a note, with RESTORE-STATE SET. If any master lacks
+//! that command, it is also stored in a key. The *claimed* masters are those that the restore writes to.
 
 use super::Job;
 use super::raised_limit::Limit;
@@ -36,7 +36,7 @@ pub(super) struct Checkpoint {
 }
 
 impl Checkpoint {
-    /// Returns the checkpoints that a restore of the claimed masters overwrites.
+    /// Returns the existing checkpoints from the claimed masters and from the checkpoint key.
     pub(super) fn read(target: &mut Target) -> Result<Vec<Checkpoint>, Error> {
         let in_key = Checkpoint::in_key(target)?;
         Ok(target.claimed().filter_map(|master| master.checkpoint.clone()).chain(in_key).collect())

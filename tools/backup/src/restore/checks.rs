@@ -118,7 +118,7 @@ fn refusal(master: &mut Master, job: &Job) -> Result<Option<String>, Error> {
             printable(name)
         )));
     }
-    // The empty payload is refused, but only after the name of the command and the rights of the user are checked.
+    // Probe with an empty payload. The server rejects it, but only after checking that RESTORE exists and is permitted.
     for key in forms.iter().map(|(_, key)| &key[..]).chain([CHECKPOINT_KEY]) {
         if let Err(error) = master.client.request(&[&b"RESTORE"[..], key, b"0", b""])
             && (error.cause.code() == "NOPERM" || error.to_string().contains("unknown command"))

@@ -35,7 +35,7 @@ pub(super) fn run(
     .map(drop)
 }
 
-/// Returns false if FLUSHALL is renamed or forbidden.
+/// Runs FLUSHALL, and recreates the checkpoint key if needed. Returns false if FLUSHALL is renamed or forbidden.
 fn flush(master: &mut Master, in_key: Option<&Checkpoint>) -> Result<bool, Error> {
     master.select(0)?;
     match master.client.request(&["FLUSHALL", "ASYNC"]) {

@@ -1,4 +1,5 @@
-//! Chooses the dictionary for each master with `value-compression`, and measures the strings with it.
+//! Chooses a dictionary for each master that has `value-compression` enabled, and measures the compressed size of its
+//! strings.
 
 use super::Job;
 use super::target::{Master, Target};
@@ -9,22 +10,23 @@ use records::Key;
 use std::collections::BTreeMap;
 use survey::Error;
 
-/// The memory for the training samples of all masters, and the minimum for each.
+/// The total size of the training samples across all masters. Each master gets at least `MIN_SAMPLE_BYTES`.
 const SAMPLES_BYTES: usize = 64 << 20;
 const MIN_SAMPLE_BYTES: usize = 1 << 20;
 
-/// The compressible strings that one master gets.
+/// The memory usage of the compressible strings that will be restored to one master.
 #[derive(Clone, Default)]
 pub(super) struct Measurement {
     dictionary: DictionaryContent,
-    /// Their share of [`SlotUse::memory`](crate::contents::SlotUse::memory), and of its rounding.
+    /// The strings' uncompressed size, as counted in `SlotUsage::memory`. `rounding_bytes` is their allocator rounding
+    /// overhead.
     pub plain_bytes: u64,
     pub rounding_bytes: u64,
-    /// Their exact memory with the dictionary, apart from expiry times.
+    /// The strings' exact size when compressed with `dictionary`, excluding expiration times.
     pub compressed_bytes: u64,
 }
 
-/// By the first slot of each master that compresses.
+/// The measurement for each master that has compression enabled, keyed by the master's first slot.
 #[derive(Default)]
 pub(super) struct Measurements(BTreeMap<u16, Measurement>);
 
@@ -52,7 +54,7 @@ fn saved_dictionary<'j>(master: &Master, job: &'j Job) -> Option<&'j DictionaryC
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Candidates {
     Saved,
-    /// A saved dictionary can be missing, or unsuitable for the selected keys.
+    /// Also trains a new dictionary, because the saved one may be missing or unsuitable for the selected keys.
     SavedAndTrained,
 }
 
@@ -127,7 +129,7 @@ pub(super) fn send_dictionaries(target: &mut Target, job: &Job) -> Result<(), Er
         let measured = room.measurements.of(master).map(|measured| &measured.dictionary);
         let Some(dictionary) = measured.or_else(|| saved_dictionary(master, job)) else { continue };
         match master.client.request(&[&b"RESTORE-STATE"[..], b"DICTIONARY", &dictionary.encode()]) {
-            // An older release trains its own.
+            // Older releases lack this subcommand, and train their own dictionary.
             Err(error) if error.cause.is_unavailable() => {}
             reply => drop(reply?),
         }

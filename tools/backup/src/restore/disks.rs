@@ -7,8 +7,8 @@ use common::print_error;
 use survey::Error;
 use survey::clock::POLL_MS;
 
-/// Waits until every master has saved. Stock masters save one at a time, because a machine may have memory for only one
-/// fork.
+/// Waits until every master has saved. Redis and Valkey masters save one at a time, because a machine may have memory
+/// for only one fork.
 pub(super) fn wait_until_saved(target: &mut Target) -> Result<(), Error> {
     for master in target.claimed() {
         let saved = if master.has_state() {

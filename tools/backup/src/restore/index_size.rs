@@ -76,7 +76,8 @@ fn is_document(index: &Definition, db: u64, key: &[u8], type_name: &str) -> bool
     db == 0 && type_name == of.name() && index.covers(key)
 }
 
-/// Counts the documents that stay in the target, by shard and number of the sample. `shards` has the shard of each slot.
+/// Counts the existing documents that the target will keep, keyed by shard and index into `samples`. `shards` maps each
+/// slot to its shard.
 fn count_kept(
     target: &mut Target,
     job: &Job,

@@ -19,9 +19,9 @@ pub(super) struct Indexes {
     present: BTreeMap<Vec<u8>, Option<Definition>>,
     /// The indexes that the target has after the restore.
     pub resulting: Vec<Definition>,
-    /// FLUSHALL could drop indexes or aliases that the plan does not name.
+    /// Whether FLUSHALL must be avoided, because it could drop indexes or aliases that the plan does not list.
     pub forbid_flush: bool,
-    /// The target has search, and gets the definitions of the files.
+    /// Whether the saved indexes are restored: the target supports search, and the options select them.
     are_restored: bool,
     /// The saved TEMPORARY indexes that are not created.
     left_out: BTreeSet<Vec<u8>>,
@@ -50,7 +50,8 @@ impl Indexes {
         indexes.are_restored = are_wanted;
         let is_balas = target.masters[0].recipient == Recipient::Balas;
         let flush_drops = job.replaces_all() && !(target.is_cluster() && is_balas);
-        // Files of stock servers can have the same indexes, in a form that cannot be restored.
+        // Keep the target's indexes if the files come from Redis or Valkey and may contain those indexes in an
+        // unreadable form.
         let drops_others = flush_drops && !job.contents.has_stock_indexes;
         if flush_drops && !is_listed {
             indexes.forbid_flush = true;
@@ -68,7 +69,7 @@ impl Indexes {
             let idle_max_ms =
                 match is_balas.then(|| call(target, &[b"FT._SHARD", b"TEMPORARY", name])).transpose()? {
                     Some(Ok(reply)) => reply.integer(),
-                    // Release 0.1.0 has no such indexes.
+                    // Release 0.1.0 rejects the command, and has no TEMPORARY indexes.
                     Some(Err(error)) if !is_forbidden(&error) => Some(0),
                     _ => None,
                 };
@@ -152,7 +153,7 @@ impl Indexes {
         self.losses.iter().map(|loss| loss.data.clone())
     }
 
-    /// Returns the number of the target's indexes that have the prefix of this key.
+    /// Returns how many of the target's indexes have a prefix that matches this key.
     pub(super) fn present_for(&self, key: &[u8]) -> u64 {
         self.present.values().flatten().filter(|index| index.covers(key)).count() as u64
     }
@@ -171,7 +172,8 @@ impl Indexes {
         approval.require(&self.losses)?;
         let saved = &job.contents.indexes;
         let replaces = job.replaces_documents();
-        // An alias can have the name of a saved index. FLUSHALL or an earlier attempt may have removed each name.
+        // Remove any alias that has a saved index's name. Ignore error replies here and below, because FLUSHALL or an
+        // earlier attempt may already have removed the name.
         for (name, _) in saved.iter(Kind::Index).filter(|_| replaces) {
             let _ = call(target, &[b"FT.ALIASDEL", name])?;
         }
@@ -189,7 +191,7 @@ impl Indexes {
         for (kind, what, command) in
             [(Kind::Index, "search index", "FT.CREATE"), (Kind::Alias, "alias", alias)]
         {
-            // A kept index is missing if its master has restarted meanwhile.
+            // Also try to create the indexes that were kept, because a master restart may have lost them.
             for (name, record) in saved.iter(kind).filter(|(name, _)| !self.left_out.contains(*name)) {
                 if let Err(refusal) = call(target, &with_words(&[command.as_bytes(), name], &record.words))?
                     && !kept.contains(name)
@@ -224,7 +226,8 @@ impl Indexes {
         Ok(())
     }
 
-    /// Fails if a target with search lacks a saved index, or has kept another one that it should have replaced.
+    /// Fails if the target supports search but lacks a saved index, or still has an old definition that should have
+    /// been replaced.
     pub(super) fn check_created(&self, target: &mut Target, job: &Job) -> Result<(), Error> {
         let replaces = job.replaces_documents();
         let names = job.contents.indexes.iter(Kind::Index).map(|(name, _)| name);

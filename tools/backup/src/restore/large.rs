@@ -31,7 +31,8 @@ pub(super) fn send(target: &mut Target, file: &RdbFile, key: &Key<'_>) -> Result
         ValueBody::Parts => send_by(target, send_parts),
         ValueBody::Stream { .. } if key.raw.bytes > target.room.stream_bytes_max => {
             match send_by(target, send_parts) {
-                // A client has added a newer entry, or the user lacks a command.
+                // Fall back to a single RESTORE if a client has modified the stream concurrently, or a needed command
+                // is denied.
                 Err(Error::Node(error))
                     if error.cause.is_unavailable() || error.cause.code() == "BUSYGROUP" =>
                 {

@@ -22,9 +22,9 @@ use survey::{Error, table};
 const BUFFER_BYTES: u64 = 4 << 20;
 /// The memory that a master needs for this tool's connection.
 const QUERY_BYTES: u64 = 256 << 10;
-/// MEMORY USAGE omits a key's share of its table.
+/// The hash table overhead per key, which MEMORY USAGE omits.
 const TABLE_BYTES_PER_KEY: u64 = 18;
-/// A restore succeeds if its keys exceed `maxmemory` by up to this fraction.
+/// The restored keys may exceed `maxmemory` by up to `maxmemory / EXCESS_DIVISOR`.
 const EXCESS_DIVISOR: u64 = 32;
 const LIMITS: [&str; 3] = ["maxmemory", "container_memory_limit", "total_system_memory"];
 
@@ -33,13 +33,13 @@ const LIMITS: [&str; 3] = ["maxmemory", "container_memory_limit", "total_system_
 pub(super) struct MemoryAllowance {
     /// The allowance for the value in transit.
     value_bytes: u64,
-    /// The slots of masters that keep none of their existing keys, so that exceeding the limit cannot evict any of
-    /// those.
+    /// The slots of masters that keep none of their existing keys. Exceeding `maxmemory` there cannot evict existing
+    /// data.
     emptied: SlotSet,
     is_unchecked: bool,
-    /// A larger stream is sent in parts.
+    /// Streams larger than this are sent in parts.
     pub stream_bytes_max: u64,
-    /// Empty if the keys fit without compression.
+    /// The measured compressed sizes. Empty if the keys fit without compression.
     pub measurements: Measurements,
 }
 
@@ -73,7 +73,7 @@ pub(super) fn check(
         if matches!(room, Err(Error::Usage(_)))
             && let Some(measurements) = compression::measure(target, job, candidates)?
         {
-            // Measuring can take long.
+            // Reconnect for fresh INFO, because measuring can take a long time.
             target.reconnect()?;
             room = find_room(target, job, changes, &indexes, measurements, is_unchecked);
         }
@@ -184,7 +184,7 @@ pub(super) fn warn_of_evictions(target: &Target, before: &BTreeMap<String, u64>)
     }
 }
 
-/// Returns the memory of the container or machine.
+/// Returns the container's memory limit or the machine's memory size, whichever is lower.
 pub fn usable_bytes(info: &Info) -> u64 {
     lowest_limit(info, &LIMITS[1..]).map_or(u64::MAX, |(_, limit)| limit)
 }

@@ -46,7 +46,7 @@ use target::{Master, Target};
 
 pub use memory::usable_bytes;
 
-/// The maximum number of passes. The keys are sent again if a master is replaced during a pass.
+/// The maximum number of attempts. All keys are sent again if a master is replaced during an attempt.
 const PASSES_MAX: usize = 3;
 const CHECKPOINT_AGE_MS_MAX: i64 = 600_000;
 
@@ -298,7 +298,7 @@ impl RestoreRun {
             let is_continued = !self.checkpoint.masters.is_empty() && self.has_same_masters();
             match self.write(is_continued).map(|()| self.has_same_masters().then(|| self.compare())) {
                 Ok(None) => {}
-                // Keys can have been evicted or deleted between the two runs.
+                // Keys may have been evicted or deleted since the interrupted run, so start over instead of resuming.
                 Ok(Some(Err(Error::Unhealthy(_)))) if is_continued => self.checkpoint.masters.clear(),
                 Ok(Some(outcome @ (Ok(()) | Err(Error::Unhealthy(_))))) => {
                     if self.has_same_masters() && self.end()? {
@@ -362,7 +362,8 @@ impl RestoreRun {
         memory::check_result(&self.target)
     }
 
-    /// Returns false if a master was lost before it had saved the keys.
+    /// Removes the checkpoint and waits for the masters to save. Returns false if a master restarted or was replaced in
+    /// the meantime.
     fn end(&mut self) -> Result<bool, Error> {
         let RestoreRun { target, job, checkpoint, .. } = self;
         if let Err(error) = raised_limit::set_back(target, &checkpoint.limits) {

@@ -8,7 +8,8 @@ use operations::cluster::view_of;
 use std::collections::HashMap;
 use survey::Error;
 
-/// WAIT adds REPLCONF GETACK to the replication stream, and a replica acknowledges the offset before it.
+/// The encoded size of REPLCONF GETACK, which WAIT adds to the replication stream. A replica's acknowledged offset
+/// excludes it.
 const GETACK_BYTES: u64 = 37;
 
 /// Waits until the replicas have all writes so far, or until one of the masters with these run IDs is gone. After `--timeout`, it only
@@ -30,7 +31,7 @@ pub(super) fn wait_for_copies(target: &mut Target, run_ids: &[String]) -> Result
                 .inspect_err(|error| print_error!("Warning: {error}. After a failover, restore again."))
                 .is_ok()
         });
-        // A master also passes the check if it has just become a replica.
+        // Rediscover the masters even on success, because one that has just become a replica also passes the check.
         target.reconnect()?;
         if !continues {
             break;
@@ -48,13 +49,15 @@ fn check_copies(
 ) -> Result<(), Error> {
     let needed = match deployment.kind {
         Kind::Cluster => {
-            // A partitioned master cannot mark a node as failed.
+            // It is safe to skip failed replicas: a partitioned master cannot mark them as failed, so it still waits
+            // for them.
             let view = view_of(&mut master.client)?;
             let replicas = view.myself().into_iter().flat_map(|myself| view.replicas_of(&myself.id));
             replicas.filter(|replica| !replica.is("fail") && !replica.is("nofailover")).count()
         }
         Kind::Sentinel => deployment.monitored_replicas()?,
-        // A replica that has left may have been promoted. Stock Sentinels tell its master only seconds later.
+        // Require every replica seen so far, because one that disconnected may have been promoted. Redis and Valkey
+        // Sentinels demote the old master only seconds later.
         Kind::Server => replicas_seen,
     };
     let offsets = master.info.replicas().filter_map(|replica| replica.offset);

@@ -12,8 +12,8 @@ use protocol::slot_set::SlotSet;
 use records::Selection;
 use sha2::{Digest, Sha256};
 
-/// An empty slot range is considered significant if its length is at least this multiple of the mean gap between used
-/// slots.
+/// A run of empty slots is assumed to belong to another shard if it is at least this many times the mean gap between
+/// used slots.
 const GAP_FACTOR: usize = 20;
 
 pub(super) struct Scope {
@@ -50,7 +50,8 @@ impl Scope {
         let slots = claimed.without(&doubtful);
         let pattern = selection.pattern.clone();
         let may_be_whole = claimed.is_all() && pattern.is_none() && !has_other_db(db);
-        // Only a merge proceeds if doubtful slots have keys. A file without keys is restored for its functions.
+        // Doubtful slots make only a merge partial, because the other modes refuse to run if the target has keys there.
+        // Files without keys are exempt, because they are restored only for their functions.
         let is_whole = may_be_whole && (doubtful.is_empty() || !args.merge || contents.used_slots.is_empty());
         Scope { db, slots, pattern, doubtful, is_whole, may_be_whole }
     }
@@ -72,7 +73,7 @@ impl Scope {
         self.db.is_none_or(|own| own == db)
     }
 
-    /// Returns the keys of the scope, as if it had these slots.
+    /// Returns the keys in `slots` that match this scope's database and pattern.
     pub(super) fn keys_in(&self, slots: &SlotSet) -> Keys {
         Keys { db: self.db, slots: slots.numbers().collect(), pattern: self.pattern.clone() }
     }

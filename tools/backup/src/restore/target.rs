@@ -37,7 +37,7 @@ pub(super) struct Master {
     pub is_claimed: bool,
     /// How far a restore may exceed its `maxmemory`. `None` if it lacks RESTORE-STATE, or the user may not run that.
     pub claimable_bytes: Option<u64>,
-    /// The master's RESTORE-STATE note from when the connection was opened.
+    /// The checkpoint that RESTORE-STATE GET returned when the connection was opened.
     pub checkpoint: Option<Checkpoint>,
     /// How far the master's clock is ahead of the local clock.
     ahead_ms: i64,
@@ -110,7 +110,7 @@ impl Master {
         unix_ms() + self.ahead_ms
     }
 
-    /// Waits for the reply, so that no key is written to another database after an error.
+    /// Selects a database. Waits for the reply, so that a failed SELECT cannot send keys to the wrong database.
     pub(super) fn select(&mut self, db: u64) -> Result<(), Error> {
         if db != self.db {
             self.client.request(&["SELECT", &db.to_string()])?;
@@ -211,7 +211,8 @@ pub(super) struct Target {
     /// The highest replica count seen on any master during this run.
     pub replicas_seen: usize,
     pub without_slots: Vec<Address>,
-    /// The slots whose masters are claimed on every reconnect, using `run` and `room`. `run` is `None` for a dry run.
+    /// The slots being restored. Every reconnect sends their masters RESTORE-STATE CLAIM, with the ID in `run` and the
+    /// allowance in `room`. `run` is `None` for a dry run.
     slots: SlotSet,
     run: Option<String>,
     pub room: MemoryAllowance,
@@ -254,7 +255,7 @@ impl Target {
         self.masters.iter_mut().filter(|master| master.is_claimed)
     }
 
-    /// Whether the checkpoint must be a key.
+    /// Whether the checkpoint must be stored in a key, because a master lacks RESTORE-STATE.
     pub(super) fn needs_key(&self) -> bool {
         self.masters.iter().any(|master| master.is_claimed && !master.has_state())
     }

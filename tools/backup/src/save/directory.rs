@@ -69,7 +69,7 @@ impl Directory {
         file.create(expected_bytes).map_err(|error| file.error("create", error))
     }
 
-    /// Requires: the files are those of the manifest, and are finished.
+    /// Publishes the files and then the manifest. Requires: `files` match the manifest and are fully written.
     pub(super) fn commit(&self, manifest: &Manifest, files: Vec<NewFile>) -> Result<(), Error> {
         let location = &self.location;
         check_is_free(location)?;
@@ -92,7 +92,7 @@ impl Directory {
                 io::Error::other("it is missing or has the wrong size after being written"),
             ));
         }
-        // The directory may be new. Its parent need not be readable.
+        // Sync the parent, because the directory may be new. Ignore errors, because the parent may not be readable.
         let _ = location.split().map(|(parent, _)| parent.sync());
         Ok(())
     }

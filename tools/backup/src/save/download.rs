@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use survey::Error;
 
-/// A node sends a line feed every second until its snapshot is ready.
+/// The read timeout. While preparing its snapshot, a healthy node sends a newline every second.
 const SILENCE_MS_MAX: u64 = 60_000;
 /// How often a thread that is waiting for its node checks for cancellation.
 const TICK: Duration = Duration::from_millis(20);
@@ -105,7 +105,7 @@ impl<'d> Download<'d> {
         &self.link.node
     }
 
-    /// Writes and finishes the file of the shard with this number, but does not publish it.
+    /// Downloads the snapshot to the file for shard `number`. The file does not get its final name yet.
     pub(super) fn save(self, number: usize, slots: &[SlotRange]) -> Result<(ManifestFile, NewFile), Error> {
         let Download { mut link, position } = self;
         let line = link.line(None)?;

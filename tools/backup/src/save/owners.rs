@@ -16,11 +16,11 @@ pub(crate) struct SlotOwnership {
     auth: Auth,
     masters: Vec<Address>,
     view: Option<View>,
-    /// What each master has said about itself.
+    /// The state that each master reported at the first check.
     claims: Vec<MasterState>,
     /// Whether the masters are asked for `can_pause`, which needs the permission to run REPLCONF.
     wants_pause: bool,
-    /// All masters know REPLCONF BACKUP-PAUSE.
+    /// Whether all masters support REPLCONF BACKUP-PAUSE.
     pub can_pause: bool,
 }
 

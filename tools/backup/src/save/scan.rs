@@ -143,7 +143,8 @@ fn save(
         let has_checkpoint = export.has_checkpoint;
         export.finish()?;
         out.file.finish().map_err(|error| Error::file("write", &path, error))?;
-        // Backups with the same ID belong to one series, so it must not be empty.
+        // Use a random ID if the node reports none. Backups are grouped into series by replication ID, so empty IDs
+        // would group unrelated ones.
         let id = Some(node.info.text("master_replid")).filter(|id| !id.is_empty());
         let stand_in = || format!("{:016x}", RandomState::new().hash_one(0));
         let listed = ManifestFile {

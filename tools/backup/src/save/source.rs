@@ -152,7 +152,8 @@ impl SourceSelector {
         // A writable replica can have other keys than its master.
         let is_copy = info.is_linked() && info.text("slave_read_only") != "0";
         let mut source = Source { client, info, is_replica: true, needed: needed.clone() };
-        // A master of another version cannot tell its replica that a restore has ended.
+        // Skip a replica that reports an unfinished restore. The report may be stale, because a master of another
+        // version does not propagate the end of a restore.
         if !is_copy
             || refuses_backups(&source.info)
             || is_paused && (source.is_busy() || !can_pause(&mut source.client, &source.info)?)
@@ -187,12 +188,13 @@ impl Source {
     /// The transfer is diskless, even though stock servers then wait for `repl-diskless-sync-delay`. A disk-based sync
     /// would replace their dump.rdb, and they would refuse writes if saving it failed.
     fn introduce(&mut self, choice: &SourceSelector) -> Result<(), Error> {
-        // A replica without keys may never have reached its master.
+        // Accept a disconnected replica only if it has keys, because an empty one may never have synced.
         let is_stale = choice.accepts_stale && self.info.link() == Some(MasterLink::Down) && self.keys() > 0;
         if is_stale {
             print_line!("{} has no link to its master, so it may be missing recent writes.", self.address());
         }
-        // A stock master lists this connection as a replica. Sentinels remember it for ever, unless its port is invalid.
+        // A Redis or Valkey master lists this connection as a replica. Announce an invalid port, or Sentinels would
+        // remember it forever.
         let is_listed = self.info.is_master() && !self.info.is_balas();
         let hides = is_listed && (choice.has_sentinel || self.may_have_sentinel());
         // Announce Valkey's own version, or it may choose an older format that cannot represent all keys.
@@ -244,9 +246,10 @@ impl Source {
         Ok(())
     }
 
-    /// Fails if a snapshot at this position lacks writes. A stock server can share one that has begun earlier.
+    /// Fails if a snapshot at this position lacks required writes. Redis and Valkey may reuse a snapshot that is
+    /// already in progress.
     pub(super) fn check_snapshot(&self, position: &Position) -> Result<(), Error> {
-        // A master gets a new ID with its first replica.
+        // Accept a changed replication ID from a master, which generates a new one when its first replica connects.
         match position.includes(&self.needed) || !self.is_replica && position.id != self.needed.id {
             true => Ok(()),
             false => Err(Error::not_ready(self.address(), "offers a snapshot that is missing recent writes")),

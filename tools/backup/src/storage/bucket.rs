@@ -16,9 +16,9 @@ use tokio::runtime::{Builder, Handle};
 
 /// How long a request may continue after a signal, so that an upload that is just starting can still be aborted.
 const GRACE: Duration = Duration::from_millis(500);
-/// The codes with which a bucket with Object Lock refuses data without a checksum.
+/// The error codes that a bucket with Object Lock returns for an upload without a checksum.
 const CHECKSUM_CODES: [&str; 3] = ["InvalidArgument", "InvalidRequest", "MissingContentMD5"];
-/// The codes for an object that is archived, or whose key is disabled or gone.
+/// The error codes for an object that is archived, or whose KMS key is disabled or deleted.
 const DENIAL_CODES: [&str; 3] = ["InvalidObjectState", "KMS.DisabledException", "KMS.NotFoundException"];
 
 /// The async runtime. A single background thread does the IO for all requests.
@@ -32,7 +32,8 @@ pub(super) static RUNTIME: LazyLock<Handle> = LazyLock::new(|| {
 struct Bucket {
     plain: AmazonS3,
     settings: AmazonS3Builder,
-    /// Replaces `plain` when the bucket has asked for checksums. Other stores refuse them.
+    /// The client used instead of `plain` once the bucket has required checksums. It is not the default, because some
+    /// stores reject checksums.
     with_checksums: OnceLock<AmazonS3>,
     endpoint: String,
 }
@@ -131,7 +132,8 @@ impl Object {
         if self.wait(store.put_opts(&self.key, content.to_vec().into(), PutMode::Create.into())).is_ok() {
             return Ok(());
         }
-        // The reply may have been lost, and not every store has conditional writes.
+        // Check the object itself: the write may have succeeded with its reply lost, or the store may not support
+        // conditional writes.
         match if_found(self.wait(async { store.get(&self.key).await?.bytes().await }))? {
             Some(found) if found == content => Ok(()),
             Some(_) => Err(io::Error::other("another backup was written there in the meantime")),

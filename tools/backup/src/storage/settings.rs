@@ -56,7 +56,7 @@ pub(super) fn endpoint(settings: &AmazonS3Builder) -> Option<String> {
 }
 
 fn client_options() -> Result<ClientOptions, Error> {
-    // This fails only if it has been done before.
+    // This fails only if a provider is already installed.
     #[expect(deprecated, reason = "rustls prefers providers with post-quantum algorithms")]
     let _ = transport::rustls::crypto::ring::default_provider().install_default();
     let options = ClientOptions::new().with_timeout(REQUEST_TIMEOUT);
@@ -103,7 +103,8 @@ fn unmet_form(key: Key, value: &str) -> Option<&'static str> {
     }
 }
 
-/// Whether a text begins with a letter or a digit, and has only those and this punctuation.
+/// Whether `text` starts with an ASCII letter or digit, and contains only letters, digits and characters from
+/// `punctuation`.
 pub(super) fn is_word(text: &str, punctuation: &str) -> bool {
     text.starts_with(|c: char| c.is_ascii_alphanumeric())
         && text.chars().all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))

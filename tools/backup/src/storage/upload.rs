@@ -90,7 +90,7 @@ impl Upload {
         })
     }
 
-    /// Requires: no other upload has this key.
+    /// Completes the upload, making the object visible. Requires: no other upload uses the same object key.
     pub fn publish(mut self) -> io::Result<()> {
         // If a response is lost, the store rejects the retry, so check the object itself to confirm success.
         let completed = self.object.wait(self.parts.complete());

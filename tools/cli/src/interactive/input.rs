@@ -6,7 +6,8 @@ use crate::error::{Error, Result};
 use std::io::{self, BufRead, BufReader, IsTerminal, Stdin};
 use std::rc::Rc;
 
-/// Larger than the buffer inside [`Stdin`], which therefore stays empty.
+/// The read buffer size. It exceeds [`Stdin`]'s internal buffer, so reads bypass that buffer and no input can be hidden
+/// there.
 const BUFFER_LEN: usize = 64 << 10;
 const CONTEXT: &str = "Reading from standard input";
 

@@ -35,7 +35,7 @@ pub(crate) struct TypeTotals {
     pub unit: &'static str,
     pub keys: u64,
     pub total_size: u64,
-    /// The size and the quoted name.
+    /// The size and quoted name of the biggest key.
     pub biggest: Option<(u64, String)>,
 }
 

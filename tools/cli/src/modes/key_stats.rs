@@ -31,7 +31,7 @@ struct Stats {
     memory: Totals,
     lengths: Totals,
     keys: u64,
-    /// The size, the index of the type, and the name. The smallest key is on top.
+    /// A min-heap of the largest keys, as (size, type index, name).
     largest: BinaryHeap<Reverse<(u64, usize, Vec<u8>)>>,
     largest_max: usize,
     /// The number of keys of each rounded size.

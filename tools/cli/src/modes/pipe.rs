@@ -84,7 +84,7 @@ impl Input {
     fn read(&mut self, marker: &str) -> Result {
         match nix::unistd::read(io::stdin(), &mut self.chunk) {
             Ok(0) => {
-                // The first line end completes an inline command at the end of the input.
+                // The leading CRLF terminates any unfinished inline command at the end of the input.
                 self.chunk = format!("\r\n*2\r\n$4\r\nECHO\r\n${MARKER_LEN}\r\n{marker}\r\n").into_bytes();
                 self.unsent = 0..self.chunk.len();
                 self.has_ended = true;
@@ -145,7 +145,7 @@ impl ReplyCounter {
         Ok(has_read)
     }
 
-    /// Returns the number of bytes at the end that belong to an incomplete reply.
+    /// Counts the replies in `rest`. Returns the number of trailing bytes that belong to an incomplete reply.
     fn count(&mut self, mut rest: &[u8], console: &mut Console) -> Result<usize> {
         loop {
             if rest.starts_with(&self.last_reply) {

@@ -115,7 +115,8 @@ fn skip_snapshot(connection: &mut Connection, console: &mut Console, payload: Pa
     console.warn("Full resync with master, discarding bytes of bulk transfer until EOF marker...");
     let len = transfer(connection, payload, |_| Ok(()))? + MARK_LEN as u64;
     console.warn(format!("Full resync done after {len} bytes. Logging commands from master."));
-    // The stream starts with the first ACK. Redis ignores one that arrives before its child process has ended.
+    // The master starts streaming after the first ACK. Wait before sending it, because Redis ignores an ACK that
+    // arrives before its snapshot process has exited.
     std::thread::sleep(Duration::from_secs(1));
     console.warn("sending REPLCONF ACK 0");
     connection.queue(&["REPLCONF", "ACK", "0"]);

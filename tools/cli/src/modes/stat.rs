@@ -1,4 +1,4 @@
-//! `--stat`: a line of figures from INFO for each interval.
+//! `--stat`: prints a line of metrics from INFO at each interval.
 
 use super::sampling::sample;
 use crate::error::{Error, Result};

@@ -125,7 +125,7 @@ impl Args {
         Ok(OsString::from_vec(self.bytes()?).into())
     }
 
-    /// An empty value is 0, because scripts pass variables that are not set.
+    /// Parses a number. An empty value counts as 0, because scripts may pass unset variables.
     fn number<T: FromStr + Default>(&mut self) -> Result<T> {
         let value = self.bytes()?;
         let number = if value.is_empty() { Some(T::default()) } else { leading_number(&value) };

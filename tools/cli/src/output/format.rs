@@ -206,12 +206,12 @@ fn json(out: &mut Vec<u8>, value: &Value, quote: Quote) {
     }
 }
 
-/// In JSON, every key is a string. In RESP3, it can have any type.
+/// Appends a map key as a string, as JSON requires. In RESP3, a key can have any type.
 fn json_key(out: &mut Vec<u8>, key: &Value, quote: Quote) {
     if matches!(key, Value::Status(_) | Value::Bulk(_) | Value::Verbatim(_) | Value::Error(_)) {
         return json(out, key, quote);
     }
-    // Like in redis-cli, the quotes inside are not escaped. That would double their size at each level.
+    // As in redis-cli, inner quotes are not escaped, because the escapes would double at each nesting level.
     out.push(b'"');
     json(out, key, quote);
     out.push(b'"');

@@ -88,7 +88,7 @@ impl Session<'_> {
         let is_sync = matches!(self.debugger, Debugger::Running(DebugMode::Sync));
         self.debugger = Debugger::Off;
         self.style.format = Format::Standard;
-        // Before the first prompt, the session ends if the script does not compile.
+        // A session that ends before the first prompt never started, for example because the script does not compile.
         let has_started = self.interrupt.is_some();
         if !has_started {
             self.console.println("Eval debugging session can't start:")?;

@@ -22,11 +22,11 @@ const PORTS: [&str; 6] = [
     "cluster-announce-client-tls-port",
 ];
 
-/// The default distance from the master's port to that of the first Sentinel.
+/// The default offset from the master's port to the first Sentinel's port.
 const SENTINEL_PORT_OFFSET: u16 = 20_000;
 
 impl DeploymentTemplate<'_> {
-    /// Returns the nodes, if their ports are free. The first servers are the masters.
+    /// Assigns ports and generates each node's files. Fails if a port is in use. The first servers are the masters.
     pub fn nodes(&self, reserved: &mut ReservedPorts) -> Result<Vec<NewNode>, Error> {
         let count = self.counts.servers;
         let role = self.options.shape.role();

@@ -15,7 +15,7 @@ use std::path::Path;
 use std::time::Duration;
 use survey::Error;
 
-/// A master sends a line feed every second until its snapshot is ready.
+/// The read timeout. While preparing its snapshot, a healthy master sends a newline every second.
 const SILENCE_MAX: Duration = Duration::from_secs(120);
 
 pub(super) fn run(session: &Session) -> Outcome {
@@ -77,7 +77,8 @@ fn download(member: &mut Member, file: &mut dyn Write, path: &Path) -> Outcome {
     member.client.set_timeout(Some(SILENCE_MAX))?;
     let connection = member.client.connection();
     let address = &member.node.address;
-    // Without this, the node buffers its writes for this connection. Old nodes refuse it.
+    // Request only the RDB file, or the node would buffer its replication stream for us. Old versions reject the
+    // option, which is harmless.
     connection.call(&["REPLCONF", "rdb-only", "1"]).map_err(|error| error.at(address))?;
     connection.queue(&["SYNC"]);
     connection.flush().map_err(|error| error.at(address))?;

@@ -44,7 +44,7 @@ pub(super) fn require_no_problems(session: &Session, cluster: &mut Cluster) -> O
     if count_problems(session, cluster, true)? == 0 { Ok(()) } else { Err(Failure::Printed) }
 }
 
-/// Prints the check, and returns the number of problems.
+/// Runs the cluster check, prints the results, and returns the number of problems.
 pub(super) fn count_problems(
     session: &Session,
     cluster: &mut Cluster,
@@ -80,7 +80,7 @@ pub(super) fn agreement(console: Console, cluster: &Cluster, lists_nodes: bool) 
     agrees
 }
 
-/// Returns the number of warnings about single nodes.
+/// Prints each node's migrating and importing slots, and returns the number of per-node warnings.
 pub(super) fn open_slots(console: Console, cluster: &Cluster) -> usize {
     console.step("Check for open slots...");
     let list = |slots: &[u16]| slots.iter().map(u16::to_string).collect::<Vec<_>>().join(",");

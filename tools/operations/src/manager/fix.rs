@@ -226,7 +226,7 @@ fn require_still_uncovered(cluster: &Cluster, slots: &[u16]) -> Result<(), Error
     steady::running_absent(current).map_or(Ok(()), |text| Err(Error::Unhealthy(text)))
 }
 
-/// Returns whether a slot had several owners.
+/// Repairs slots that have several owners, and returns whether there were any.
 fn fix_shared_slots(session: &Session, cluster: &mut Cluster) -> Result<bool, Failure> {
     let console = session.console;
     let shared = check::shared_slots(console, cluster)?;

@@ -34,7 +34,7 @@ pub(super) fn run(session: &Session) -> Outcome {
     migrate_all(session, source, cluster)
 }
 
-/// Connects to the source. With `--tls`, it may or may not use TLS for clients.
+/// Connects to the source server. Tries plain TCP first even with `--tls`, which may apply only to the cluster.
 fn connect(session: &Session, address: &Address) -> Result<Client, Failure> {
     let options = &session.options;
     let asked =

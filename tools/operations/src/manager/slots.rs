@@ -61,7 +61,7 @@ pub(super) fn reshard(session: &Session) -> Outcome {
     })
 }
 
-/// Runs `work`, which moves slots, and waits until all nodes know of it. `on_slot` prints a slot that has moved.
+/// Runs `work`, which moves slots, and waits until all nodes agree on the new owners. `on_slot` prints each moved slot.
 fn with_mover(
     session: &Session,
     cluster: &mut Cluster,
@@ -82,7 +82,7 @@ fn with_mover(
             observer,
         },
     )?;
-    // The slots have moved, whether or not a node is slow to hear of it.
+    // Ignore a timeout: the slots have moved, even if gossip has not reached every node yet.
     drop(steady::wait_until(cluster, GOSSIP_TIMEOUT_MS, interrupt, steady::disagreement));
     Ok(())
 }

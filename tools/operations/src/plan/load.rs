@@ -8,7 +8,8 @@
 //!    CLUSTER SLOTS.
 //! 3. Masters with the weight 0 give away the rest.
 //!
-//! No slot moves twice, and the other masters keep one of their slots, because they could otherwise become replicas.
+//! No slot moves twice. Every master with a nonzero weight keeps at least one of its slots, or it could become a
+//! replica.
 
 use super::transfers::Transfer;
 use std::cmp::Reverse;

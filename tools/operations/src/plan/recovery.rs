@@ -101,7 +101,8 @@ impl Candidate {
         let offset = info.replica_offset().unwrap_or(0);
         let earlier = info.number("second_repl_offset");
         let earlier = earlier.map(|next| Term::new(info.text("master_replid2"), next.saturating_sub(1)));
-        // Redis keeps its IDs when a full sync has deleted the data, but not its offset.
+        // Ignore a previous replication ID that ends beyond the current offset. When a full sync deletes the data,
+        // Redis resets the offset but keeps the IDs.
         let earlier = earlier.filter(|term| term.end <= offset);
         let terms = earlier.into_iter().chain([Term::new(info.text("master_replid"), offset)]).collect();
         Candidate {
@@ -130,8 +131,8 @@ impl Candidate {
         self.set.as_ref().is_some_and(|set| set.is_member) && !all.iter().any(has_seen_drop)
     }
 
-    /// Whether this replica has newer data. Compares lineages, because offsets from different histories are not
-    /// comparable.
+    /// Whether this replica has newer data than `other`. Compares replication IDs too, because offsets from different
+    /// histories are not comparable.
     pub fn is_ahead_of(&self, other: &Candidate) -> bool {
         self.lineage.compare(&other.lineage) == Relation::Ahead
     }

@@ -31,8 +31,8 @@ impl SlotHolder {
         matches!(self.state, State::Migrating { .. })
     }
 
-    /// Whether the master can be the target of an unfinished migration. If it has replaced the target, it has keys but
-    /// may not import the slot.
+    /// Whether this master may be the target of an unfinished migration. A promoted replica of the target has the keys,
+    /// but not necessarily the IMPORTING state.
     pub fn receives(&self) -> bool {
         self.state == State::Importing || self.keys > 0
     }
@@ -82,7 +82,8 @@ pub fn repair(holders: &[SlotHolder]) -> Option<Repair> {
         repair.close_on.push(owner.node);
     }
     for holder in others().filter(|holder| Some(holder.node) != finish_to) {
-        // A master that claims or imports the slot can get keys at any moment.
+        // Include masters that claim or import the slot even if they have no keys yet, because a client can write one
+        // at any time.
         if holder.claims || holder.receives() {
             repair.gather_from.push(holder.node);
         } else if holder.state != State::Stable {

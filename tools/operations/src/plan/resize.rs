@@ -5,7 +5,7 @@ use client::topology::Node;
 use survey::Error;
 use survey::machines::MASTERS_MIN;
 
-/// The members of a cluster, and then its absent nodes.
+/// The nodes to plan for: the reachable ones first, followed by the unreachable ones.
 pub struct ResizePlanner(pub Vec<PlannedNode>);
 
 pub struct PlannedNode {
@@ -82,7 +82,8 @@ impl ResizePlanner {
         masters
     }
 
-    /// `receiver` gets a share of the slots. It is the new node, or its successor if an earlier run was interrupted.
+    /// Plans adding a master. `receiver` gets a share of the slots: it is the new node, or its promoted replica if it
+    /// has failed over since an interrupted run.
     pub fn add_master(&self, receiver: Option<usize>) -> Vec<Step> {
         let share = receiver.map(|master| match self.0[master].lacks_replicas {
             false => self.share_for(master),
@@ -159,7 +160,8 @@ impl ResizePlanner {
             .collect())
     }
 
-    /// Warns if a master loses its last replica. As in Redis, no spare one migrates to it after a removal.
+    /// Warns if a master is losing its last replica. As in Redis, automatic replica migration does not replace a
+    /// removed replica.
     fn warning_of_orphan(&self, replica: usize) -> Option<Step> {
         let master = self.masters().into_iter().find(|&master| self.replicas_of(master).eq([replica]))?;
         let Node { address, slots, .. } = self.node(master);

@@ -1,6 +1,6 @@
 //! Reads a value with many small commands, for a node that has no room for its DUMP payload.
 //!
-//! Other clients can write between the commands, so a value is accepted only when two consecutive passes agree.
+//! Other clients can write between the commands, so the value is read repeatedly until two consecutive reads match.
 //! A pass over a changing value still measures its payload, which is often much smaller than its memory usage.
 
 mod stream;
@@ -24,9 +24,10 @@ use persistence::{Dialect, Fork};
 use std::fmt;
 
 const PASSES_MAX: usize = 3;
-/// No command returns the sizes of the next elements. This limits the reply if they are much larger than expected.
+/// The maximum number of elements per request. Their sizes are not known in advance, so this bounds the reply if they
+/// are larger than expected.
 const PIECE_ELEMENTS_MAX: u64 = 128;
-/// The limit while the size of the unread rest shows that much larger elements will follow.
+/// A lower limit, used when the remaining elements are on average much larger than the recent ones.
 const CAUTIOUS_ELEMENTS_MAX: u64 = 4;
 /// The most memory that a hash table or skip list needs for an element, apart from its content.
 const TABLE_ENTRY_BYTES: u64 = 128;
@@ -77,7 +78,8 @@ struct PieceSizer {
 }
 
 impl PieceSizer {
-    /// Expects elements as large as those of the last piece or of the unread rest, whichever are larger.
+    /// Returns how many elements should fit in `limit_bytes`. Uses the mean size of the last reply's elements or of the
+    /// remaining ones, whichever is larger.
     fn next_count(&self, limit_bytes: u64) -> u64 {
         let recent = self.last_bytes / self.last_elements.max(1);
         let unread = self.unread_bytes / self.unread_elements.max(1);
@@ -116,7 +118,7 @@ pub(crate) struct PieceReader<'r> {
     pub client: &'r mut Client,
     pub monitor: &'r mut Monitor,
     pub key: &'r [u8],
-    /// The memory usage of the key. If the node does not report it, this is 0 until a pass is complete.
+    /// The key's memory usage. If the node does not report it, this is 0 until the value has been read once.
     /// If [`PieceReader::read`] fails, this is the best estimate of the size of the DUMP payload.
     pub size: u64,
     /// The current pass has noticed a concurrent write.
@@ -198,7 +200,8 @@ impl PieceReader<'_> {
         self.call(command, &[&[first.as_bytes(), last.as_bytes()], options].concat())
     }
 
-    /// `overhead_bytes` is the memory of each element that is not part of a reply.
+    /// Reads the collection's length and creates a `PieceSizer` for it. `overhead_bytes` is the per-element memory that
+    /// does not appear in replies.
     fn sizer(&mut self, length_command: &'static str, overhead_bytes: u64) -> Result<PieceSizer> {
         let elements = number(&self.call(length_command, &[])?)?;
         if self.size.checked_div(elements) > Some(self.monitor.indivisible_bytes()) {

@@ -19,7 +19,8 @@ fn stream_id(reply: &Value) -> Result<StreamId> {
     StreamId::parse(bytes(reply)?, 0).ok_or_else(invalid_reply)
 }
 
-/// Replies that contradict each other show that the stream has changed between them.
+/// Maps an error from rebuilding the stream to `Changed`, because inconsistent replies mean that it was modified
+/// between commands.
 fn changed<E>(_: E) -> PieceError {
     PieceError::Changed
 }
@@ -71,7 +72,7 @@ impl PieceReader<'_> {
         Ok(stream)
     }
 
-    /// `info` is the group's element of XINFO GROUPS.
+    /// Reads a consumer group with its consumers and pending entries. `info` is its entry in XINFO GROUPS.
     fn group(&mut self, name: &[u8], info: &Value) -> Result<Group> {
         let entries_read = field(info, "entries-read").and_then(Value::integer);
         let mut loader = GroupLoader::new(stream_id(required(info, "last-delivered-id")?)?, entries_read);

@@ -36,7 +36,7 @@ impl Cluster {
         let shards = self.shards(&chosen, Some(seed).filter(|_| scope != Scope::Cluster), targets);
         let mut layout = Layout { shards, view: Arc::clone(&chosen), ..Layout::default() };
         if targets.values().all(|target| target.current().is_none()) {
-            // The view is outdated.
+            // No node is responding, so the link states in the view are stale.
             layout
                 .shards
                 .iter_mut()
@@ -44,7 +44,8 @@ impl Cluster {
                 .for_each(|member| member.is_linked = false);
         }
         layout.is_changing = is_changing(&layout, &chosen, targets);
-        // Until all nodes know that a master has become a replica, a later view can show it as a master again.
+        // Keep former masters' shards until the cluster is stable, because a lagging view can show one as a master
+        // again.
         if !layout.is_changing {
             self.former_shards.retain(|id, _| chosen.view.by_id(id).is_some_and(Node::is_master));
         }
@@ -77,7 +78,7 @@ impl Cluster {
         views.iter().for_each(|view| *votes.entry(&view.signature).or_default() += 1);
         let mut address_votes: HashMap<&str, usize> = HashMap::new();
         views.iter().for_each(|view| *address_votes.entry(&view.addresses).or_default() += 1);
-        // A node that was paused a moment ago does not know which others have failed.
+        // Also vote on the number of failed nodes, because a recently paused node may not know about failures yet.
         let failed = |view: &ClusterView| view.view.nodes.iter().filter(|node| node.is("fail")).count();
         let mut failure_votes: HashMap<usize, usize> = HashMap::new();
         views.iter().for_each(|view| *failure_votes.entry(failed(view)).or_default() += 1);
@@ -110,7 +111,7 @@ impl Cluster {
             agreeing.filter_map(|own| Some(own.view.myself()?.id.as_str())).collect();
         for node in view.nodes.iter().filter(|node| !node.is("handshake")) {
             let head = self.head_of(node, view, &agreeing);
-            // A master that was replaced before the survey began.
+            // If this master was replaced before polling began, find its shard through CLUSTER SHARDS.
             let is_replaced = head.is("fail") && head.slots.is_empty();
             let head = is_replaced.then(|| chosen.owner_in_shard_of(head)).flatten().unwrap_or(head);
             let first_slot = head.slots.first().map_or(u16::MAX, |range| range.first);
@@ -126,7 +127,8 @@ impl Cluster {
         shards.into_values().collect()
     }
 
-    /// Returns the first node of the shard of `node`. `agreeing` are the IDs of the nodes that answer with this view.
+    /// Returns the node that heads `node`'s shard, normally its master. `agreeing` holds the IDs of the nodes whose own
+    /// view matches `view`.
     fn head_of<'a>(&self, node: &'a Node, view: &'a View, agreeing: &HashSet<&str>) -> &'a Node {
         // For a moment, a replica can follow a node that has become a replica itself.
         let head =

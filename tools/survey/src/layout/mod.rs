@@ -105,7 +105,7 @@ impl Member {
         self.target(targets)?.current()
     }
 
-    /// Whether the node seems to be unreachable only for the survey.
+    /// Whether we have never reached the node even though the rest of the cluster can.
     pub fn is_up_for_others(&self, targets: &Targets) -> bool {
         self.is_linked
             && self

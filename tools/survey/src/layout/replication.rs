@@ -15,8 +15,8 @@ struct KnownNode {
     seen_ms: u64,
     /// The last node that listed this one as its replica.
     named_by: Option<Address>,
-    /// The master's address as configured on this replica, and as used by the survey. The former may be unreachable
-    /// from here, or refer to a different server, as `127.0.0.1` does.
+    /// Two addresses for the master: the one configured on this replica, and the one that we query. The former may be
+    /// unreachable from here, or refer to a different server, as `127.0.0.1` does.
     master: Option<(Address, Address)>,
     report: Option<ReplicaReport>,
 }
@@ -49,7 +49,8 @@ impl Replication {
             }
         }
         self.nodes.retain(|address, known| {
-            // A master that has never answered is only a name in the settings of a replica.
+            // Keep no history for a master that has never answered, because it may be just a wrong address in a
+            // replica's settings.
             let is_real =
                 known.named_by.is_some() || targets.get(address).is_some_and(|t| t.last().is_some());
             known.seen_ms == now_ms || is_real && now_ms - known.seen_ms < FORGET_MS
@@ -72,7 +73,8 @@ impl Replication {
             let at = if head == *address { 0 } else { members.len() };
             let mut member = Member::at(address, if is_replica { Role::Replica } else { Role::Master });
             let known = &self.nodes[address];
-            // An address that is already being queried belongs to the seed's current or former master.
+            // Do not query untrusted replicas. Addresses that are already being queried are exempt, because they belong
+            // to the seed's current or former master.
             if self.distrusts_replicas
                 && known.named_by.is_some()
                 && address != seed

@@ -16,7 +16,7 @@ const SENTINELS_MAX: usize = 100;
 
 /// The answers of the Sentinels and servers that one Sentinel knows.
 pub struct SentinelGroup {
-    /// The Sentinel that was asked first, or another one while it does not answer.
+    /// The Sentinel whose reply is `first`: the one that the user specified, or another if that one is unreachable.
     pub seed: Address,
     pub first: SentinelAnswer,
     /// All Sentinels that the first one or another one knows.
@@ -56,7 +56,7 @@ impl Sentinels {
             .iter()
             .filter_map(|(address, target)| Some((address.clone(), target.current()?.sentinel.clone()?)))
             .collect();
-        // The seed can also answer at the address that it announces.
+        // The seed may also have answered at its announced address, so deduplicate by ID, preferring the seed address.
         answers.sort_by_key(|(address, _)| address != seed);
         let mut ids = BTreeSet::new();
         answers.retain(|(_, answer)| ids.insert(answer.id.clone()));

@@ -24,7 +24,8 @@ pub(super) fn findings(layout: &Layout, targets: &Targets) -> Vec<Finding> {
     found
 }
 
-/// `node` can be the master itself, on which compression was turned off.
+/// Returns a warning if `node` would have to store `master`'s dataset uncompressed. `node` may be the master itself, if
+/// its compression has been turned off.
 fn finding(address: &str, node: &Info, master: &Info) -> Option<String> {
     let saved_bytes = master.number("compression_saved_bytes").filter(|bytes| *bytes > 0)?;
     let plain_bytes = master.counted_bytes().saturating_add(saved_bytes);

@@ -1,4 +1,5 @@
-//! The problems of synchronous replication, in any deployment. An asynchronous one has none.
+//! Finds problems with synchronous replication, in any kind of deployment. A master's *in-sync set* consists of the
+//! replicas that must acknowledge each write.
 
 use crate::in_sync::{InSync, InSyncStatus, ReplicationMode};
 use crate::layout::sentinel::SentinelGroup;
@@ -15,9 +16,10 @@ use protocol::restart_wait::RestartWait;
 pub struct Findings {
     /// Clients get errors, or no answer.
     outages: Vec<String>,
-    /// Masters that refuse writes. The cluster may have too few replicas, so the tools do not wait for this to end.
+    /// Masters that reject writes for lack of in-sync replicas. This may be permanent, so the tools do not wait for it
+    /// to clear.
     refusals: Vec<String>,
-    /// Replicas that should be in the set, and are not. The tools wait for them.
+    /// Replicas that should be in the in-sync set, but are not. The tools wait for them to join.
     outsiders: Vec<String>,
     /// Reasons why acknowledged writes could be lost. These conditions may be permanent.
     pub warnings: Vec<String>,
@@ -79,7 +81,8 @@ impl Findings {
             return findings;
         }
         let with_slots = || layout.shards.iter().zip(&shards).filter(|(shard, _)| !shard.slots.is_empty());
-        // The masters store the sets. If one of them cannot, no replica is sure to become a member.
+        // In-sync sets are stored by the cluster's masters. If any master lacks support, replicas may never be able to
+        // join.
         let mut masters = with_slots().filter_map(|(_, answers)| answers.master.as_ref());
         let stores_sets = masters.all(|master| InSync::is_supported(master.info));
         let can_join = |replica: &NodeInfo<'_>| {
@@ -135,7 +138,8 @@ impl Findings {
             self.check_master(answers);
             self.warnings.extend(different_modes(answers));
             let Some(master) = answers.sync_master() else { continue };
-            // A linked replica can follow another replica, and a connected one can be a tool.
+            // Use the lower count: a linked replica may be chained to another replica, and `connected_slaves` may
+            // include a tool.
             let linked = answers.replicas.iter().filter(|replica| replica.is_linked()).count() as u64;
             let replicas = linked.min(master.info.number("connected_slaves").unwrap_or(0));
             let address = &master.address;

@@ -42,7 +42,7 @@ pub(super) fn problems(
         layout.members().map(|member| (&member.address, member.sample(targets).map(|sample| &sample.info)));
     problems.extend(restarts::problems(&infos.collect(), sentinels.as_ref().map(|group| &group.seed)));
     problems.extend(sentinels.into_iter().flat_map(sentinel::summary));
-    // While the cluster is down, all synchronous shards wait.
+    // Skip these findings if a lost shard has taken the cluster down, because every synchronous shard then waits.
     if !has_lost_shard || !cluster::is_down_for_most(layout, targets) {
         let is_lost = |word: &str| lost().flat_map(|shard| &shard.nodes).any(|node| node.address == word);
         let in_sync = in_sync::Findings::of(layout, targets).summary();

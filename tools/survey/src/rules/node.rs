@@ -1,6 +1,6 @@
 //! Finds problems that affect the clients of a reachable node, in any kind of deployment.
 //!
-//! The state in INFO shows some causes before a client is refused. The recent error replies show all of them.
+//! Some causes are visible in INFO before any client gets an error. The rest are detected from recent error replies.
 
 use crate::in_sync::{InSync, InSyncStatus};
 use crate::layout::sentinel::SentinelGroup;
@@ -44,7 +44,7 @@ struct Finding {
     severity: Severity,
     effect: &'static str,
     cause: String,
-    /// What the rate of the finding counts.
+    /// The unit of the finding's rate, such as `keys` or `OOM errors`.
     unit: String,
 }
 

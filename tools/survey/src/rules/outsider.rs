@@ -1,4 +1,5 @@
-//! A first node that is not a member of the cluster. Its view would blame the other nodes, so this replaces all other problems.
+//! Detects a seed node that is not a member of the cluster. Its view would make the other nodes look faulty, so this
+//! problem replaces all others.
 
 use crate::Survey;
 use crate::overview::{Problem, Severity, Verdict};

@@ -161,7 +161,7 @@ impl Findings {
         if has_flag(&view.master, "failover_in_progress") {
             self.problem(format!("{name}: a failover is in progress"));
         }
-        // A server that does not answer is reported as such.
+        // Report this only if we can reach the master. An unreachable one is reported below.
         if is_down(&view.master) && group.info(&address).is_some() {
             self.problem(format!(
                 "{name}: Sentinel {} reports that the master {address} is down",
@@ -237,7 +237,7 @@ impl Findings {
     }
 }
 
-/// Returns the problems for an overview, without nodes that do not answer: their state shows that.
+/// Returns the problems for an overview. Omits unreachable nodes, because the overview already shows their state.
 pub fn summary(mut group: SentinelGroup) -> Vec<Problem> {
     group.others.retain(|other| other.answer.as_ref().is_ok_and(|answer| answer.id == other.id));
     // Without INFO, the replication is unknown.

@@ -10,7 +10,8 @@ use rules::Credentials;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
-/// The directives that clients notice after a failover or a migration. All servers have the same defaults for them.
+/// The directives that should match on all nodes, because clients would notice a difference after a failover or
+/// migration. Their defaults are the same in Balas, Redis and Valkey.
 #[rustfmt::skip]
 const SHARED_DIRECTIVES: &[&str] = &[
     "maxmemory", "maxmemory-policy", "maxmemory-clients", "appendonly", "appendfsync", "save", "value-compression",
@@ -163,11 +164,11 @@ impl NodeSetup {
             Some(1..) => ask(&["FT._LIST"])?.map(Value::into_items),
             _ => Some(Vec::new()),
         };
-        // FT.INFO would ask all shards, and count as a use of a temporary index.
+        // Record only the names. FT.INFO would query all shards, and reset a TEMPORARY index's idle timer.
         let index = |name: &Value| (name.text().into_bytes(), Vec::new());
         self.topics.extend(indexes.map(|all| (SetupCategory::Index, all.iter().map(index).collect())));
         let digests = Vec::from_iter(self.report.text("index_digests").split_whitespace().map(Vec::from));
-        // FT._LIST leaves out the indexes that the user may not read.
+        // Pair names with digests only if the counts match, because FT._LIST omits indexes that the user may not read.
         if let Some(indexes) = self.topics.get(&SetupCategory::Index).filter(|all| all.len() == digests.len())
         {
             self.topics.insert(SetupCategory::Definition, indexes.keys().cloned().zip(digests).collect());
@@ -191,7 +192,7 @@ impl NodeSetup {
 
     /// Lists the changes that a restart would lose. `only` restricts this to one user or directive.
     pub fn unsaved(&self, only: Option<&str>) -> Option<String> {
-        // `balas cluster up` opens the HTTP port after each start.
+        // Ignore `http-port`, which `balas cluster up` sets after every start without saving it.
         let is_wanted = |name: &str| only.map_or(name != "http-port", |only| name == only);
         let lists =
             [(SetupCategory::User, "unsaved_users"), (SetupCategory::Directive, "unsaved_directives")];

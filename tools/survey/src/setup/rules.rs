@@ -101,7 +101,8 @@ pub fn parse_list(list: &Value, keyword: &str) -> Items {
 /// Normalizes rules: drops defaults that only some servers list, and sorts adjacent rules whose order does not matter.
 fn canonical(rules: &[u8]) -> Vec<u8> {
     let all = Vec::from_iter(words(rules));
-    // A selector ends with a rule for commands, which has no parenthesis of its own.
+    // A selector always ends with a command rule. Unlike a key pattern, that cannot contain `)`, so `)` closes the
+    // selector.
     let ends_selector = |word: &[u8]| matches!(word, [b'+' | b'-', .., b')']);
     let parts = all.chunk_by(|last, next| !ends_selector(last) && !next.starts_with(b"(")).map(|part| {
         match &part.join(&b' ')[..] {

@@ -8,8 +8,8 @@ use keyspace::compression::{Estimator, LENGTHS, SampledString};
 const MAX_KEY_BYTES: u64 = 2 * *LENGTHS.end() as u64;
 /// Key names longer than this may have been truncated.
 const MAX_NAME_BYTES: usize = 1000;
-/// The limit for the strings that are requested at once, unless there is only one. Redis has a fixed reply buffer of 16 KB, and
-/// would evict keys for longer replies before it runs the next command of a pipeline.
+/// The maximum total size of the strings in one pipeline, unless it has only one. Replies beyond Redis' fixed 16 KB
+/// buffer use extra memory, which could make it evict keys before the next command.
 const ROUND_BYTES: usize = 16 * 1024;
 
 struct SampledKeyRef {
@@ -81,7 +81,7 @@ fn connect(address: &Address, auth: &Auth, info: &Info) -> Result<Client, Client
     Ok(client)
 }
 
-/// Passes the number and the string of each key to `take`.
+/// Reads the strings in small pipelines, and passes each key's index and value to `take`.
 fn read_in_rounds(
     client: &mut Client,
     mut keys: &[(usize, &SampledKeyRef)],

@@ -136,7 +136,7 @@ fn choose_nodes(overview: &Overview) -> (Vec<&Node>, Vec<String>) {
             _ => false,
         };
         let reachable = || shard.nodes.iter().filter(|node| node.target.is_some());
-        // A master that is only late gets another chance.
+        // If no node is known to have data, try the master anyway, because it may only have been slow to reply.
         let is_needed = overview.kind != Kind::Cluster || !shard.slots.is_empty();
         let master = reachable().find(|node| is_needed && node.role == Role::Master);
         match reachable().find(has_data).or(master) {

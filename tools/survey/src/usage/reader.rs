@@ -12,7 +12,7 @@ const VISITED_PER_ROUND: u64 = 1000;
 const NAMES_PER_ROUND: u64 = 100;
 /// The number of elements that Redis and Valkey sample to estimate a collection's size.
 const ELEMENTS: &[u8] = b"32";
-/// A small database gets a sample of this size, however large the others are.
+/// The minimum sample size per database, so that small databases are not underrepresented.
 const DATABASE_SAMPLES_MIN: u64 = 1000;
 
 /// The sampling rate.
@@ -27,7 +27,8 @@ pub(super) struct Rate {
 enum Method {
     /// The node visits all keys, and samples them according to their size.
     Usage,
-    /// The first keys of SCAN. They are a fair sample only if one table has all keys.
+    /// Takes the first keys that SCAN returns. This sample is unbiased only if all keys are in one hash table, rather
+    /// than one per slot.
     Scan,
     /// RANDOMKEY, which chooses a slot in proportion to its keys.
     Random,
@@ -152,7 +153,8 @@ impl Reader {
 }
 
 impl DatabaseScan {
-    /// Reads the replies about `names`. `blank` has the fields that all keys of the pass share.
+    /// Reads the size, type and TTL of each key in `names`. `blank` is a template with the fields common to this
+    /// database's keys.
     fn receive_details(
         &mut self,
         client: &mut Client,
@@ -233,7 +235,8 @@ fn add_usage(item: &Value, blank: &Key<'_>, tally: &mut UsageAccumulator) {
 fn method_for(client: &mut Client, info: &Info) -> Result<Method, ClientError> {
     if info.is_balas() {
         return match client.call(&["SCAN", "0", "USAGE", "1", "1"]) {
-            // Older releases lack this option. They store keys by slot even outside a cluster.
+            // Older releases lack this option. They store keys by slot even outside a cluster, so plain SCAN would be
+            // biased.
             Err(error) if error.code() == "ERR" => Ok(Method::Random),
             Err(error) if !is_hidden(&error) => Err(error),
             _ => Ok(Method::Usage),

@@ -9,7 +9,7 @@ use admin::View;
 use std::collections::{HashMap, VecDeque};
 use survey::{Overview, Request};
 
-/// The views in the order of their keys, with their names.
+/// The views and their names, in the order of their number keys.
 pub(crate) const VIEWS: [(View, &str); 7] = [
     (View::Nodes, "Nodes"),
     (View::Commands, "Commands"),

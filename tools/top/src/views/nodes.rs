@@ -9,7 +9,7 @@ use survey::{InSyncStatus, Kind, Metrics, NEARLY_FULL, Node, Overview, Role, Sev
 /// The minimum width for separate inbound and outbound traffic columns.
 const WIDE: usize = 100;
 
-/// A shard with more ranges shows the number of its slots.
+/// If any shard has more slot ranges than this, the table shows slot counts instead.
 const RANGES_MAX: usize = 2;
 
 const COLUMNS: [Column; 26] = [
@@ -109,7 +109,7 @@ fn urgent_columns(overview: &Overview) -> Vec<&'static str> {
     columns.into_iter().filter(|(_, is_high)| has_problem && *is_high).map(|(title, _)| title).collect()
 }
 
-/// Keeps the ranges of the slots if they fit, and otherwise their number.
+/// Shows slot ranges if they fit, and slot counts otherwise.
 fn choose_slot_column(table: &mut Table, overview: &Overview, width: usize) {
     let with_ranges = table.least_width() - " SLOTS".len();
     if with_ranges <= width && overview.shards.iter().all(|shard| shard.slots.len() <= RANGES_MAX) {

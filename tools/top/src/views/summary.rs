@@ -1,4 +1,4 @@
-//! The state of the whole deployment in words: its size, its totals, its problems and its changes.
+//! Text summaries of a deployment: its size, totals, problems and recent events.
 
 use super::OutputTarget;
 use crate::format;
@@ -45,7 +45,7 @@ fn size(overview: &Overview) -> String {
     }
 }
 
-/// Returns the names and values of the totals, the most important first. There are none if no node reports figures.
+/// Returns the totals as (name, value) pairs, most important first. Empty if no node reports metrics.
 pub(crate) fn totals(overview: &Overview) -> Vec<(&'static str, String)> {
     if overview.servers().all(|node| node.metrics.memory_bytes.is_none()) {
         return Vec::new();
@@ -79,7 +79,8 @@ pub(crate) fn totals(overview: &Overview) -> Vec<(&'static str, String)> {
 
 pub(crate) const MIGRATION_LABEL: &str = "MOVING";
 
-/// Such as `60.0%, 387k keys/s, 52.0M/s, 9 slots from a:1 to b:2, snapshotting`. A narrow screen cuts off the end.
+/// Describes a migration, such as `60.0%, 387k keys/s, 52.0M/s, 9 slots from a:1 to b:2, snapshotting`. Progress comes
+/// first, because narrow screens truncate the line.
 pub(crate) fn migration(migration: &Migration) -> String {
     let Migration { source, target, slots, state, .. } = migration;
     let keys = || migration.keys.map(|keys| plural(format::count(keys as f64), "key"));
@@ -100,7 +101,7 @@ pub(crate) fn label(severity: Severity) -> (&'static str, Style) {
     }
 }
 
-/// Returns all problems, and then the changes with their time.
+/// Builds the Problems view: all problems, followed by timestamped events.
 pub(crate) fn problems(overview: &Overview, medium: OutputTarget) -> Table {
     let room = match medium {
         OutputTarget::Screen { width, .. } => width.saturating_sub(LABEL_WIDTH + 1),

@@ -25,7 +25,8 @@ use keyspace::types::stream::{
 use keyspace::{Keyspace, Type};
 use state::{put_idempotency, put_released, read_idempotency};
 
-/// IDMP and XNACK state. Other dialects store it in a supplement, which only Balas reads.
+/// IDMP and XNACK state. RDB versions before Redis 8.8 cannot hold it, so there it is saved in a *supplement*, an extra
+/// field that only Balas reads.
 const EXTENDED: Feature = Feature {
     of: Type::Stream,
     what: "state of IDMP and XNACK",
@@ -127,7 +128,8 @@ fn put_group(encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>, kind: u8, gro
         put_len(out, pending.delivery_count);
         out.flush_if_full();
     }
-    // Older RDB types assign released entries to a consumer with an empty name, which sorts first.
+    // Older RDB types require an owner for every pending entry. Entries released by XNACK have none, so they are
+    // assigned to a consumer with an empty name, which sorts first.
     let mut orphans = if kind < kind::STREAM_LISTPACKS_5 { group.released_len() } else { 0 };
     let stand_in = (orphans > 0 && group.consumer(b"").is_none()).then(Consumer::default);
     put_len(out, (group.consumer_count() + usize::from(stand_in.is_some())) as u64);

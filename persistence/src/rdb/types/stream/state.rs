@@ -1,4 +1,5 @@
-//! Stream state that only RDB type 27 can fully represent: released entries and IDMP records.
+//! Stream state that only RDB type 27 can fully represent: pending entries *released* by XNACK, and IDMP (idempotency)
+//! records.
 //!
 //! In the older types, released entries belong to a consumer with an empty name, and a [supplement](crate::rdb::supplement)
 //! has the rest.

@@ -1,6 +1,6 @@
-//! Commands that set the stream state introduced in Redis 8.8. They are always [wrapped](crate::aof::wrapped), because
-//! an older server may read the AOF or replicate from one of this node's replicas, and can use the stream without that
-//! state.
+//! Commands that set the stream state introduced in Redis 8.8. They are always [wrapped](crate::aof::wrapped) in an
+//! EVAL that ignores errors, because they may reach an older server through the AOF or a chain of replicas. Such a
+//! server can still use the stream without that state.
 
 use crate::aof::wrapped::{CommandWrapper, IDS_MAX};
 use keyspace::types::stream::{IdmpLimits, Message, StreamId, StreamValue};
@@ -54,8 +54,9 @@ impl<F: FnMut(&[&[u8]])> CommandWrapper<'_, F> {
         self.repeat(message.producer, message.idempotent_id, entry.text(&mut [0; StreamId::TEXT_LEN]));
     }
 
-    /// Releases entries, and sets their delivery count. With the fallback, an older server gives them to a consumer with
-    /// an empty name, as delivered at time 0. This requires that the stream contains them.
+    /// Emits XNACK to release pending entries and set their delivery count. If `with_fallback` is set, a server without
+    /// XNACK instead claims them for a consumer with an empty name and delivery time 0. That fallback works only for
+    /// entries that are still in the stream.
     pub fn release(&mut self, group: &[u8], ids: &[StreamId], delivery_count: u64, with_fallback: bool) {
         let (key, count) = (self.key, delivery_count.to_string());
         let options: [&[u8]; 3] = [b"RETRYCOUNT", count.as_bytes(), b"FORCE"];

@@ -9,8 +9,8 @@ pub(super) fn require_cluster<'a>(cx: &Cx<'a>) -> Result<&'a Cluster, ReplyError
     cx.server.cluster.as_deref().ok_or(ReplyError::CLUSTER_DISABLED)
 }
 
-/// Applies the state machine's pending decisions, and returns the cluster. Used by commands that change the state
-/// machine, which run with exclusive access.
+/// Applies the state machine's pending decisions (changes to this node's role, routing or slots), and returns the
+/// cluster. Used by commands that change the state machine, which run with exclusive access.
 pub(super) fn settled_for_change<'a>(cx: &mut Cx<'a>) -> Result<&'a Cluster, ReplyError> {
     let cluster = require_cluster(cx)?;
     apply_decisions(cx, cluster);
@@ -45,7 +45,7 @@ pub(super) fn step<R>(
 }
 
 fn apply_decisions(cx: &mut Cx<'_>, cluster: &Cluster) {
-    // Without exclusive access, the `cluster` thread applies them.
+    // Without exclusive access, leave the decisions for the `cluster` thread to apply.
     let Some(exclusive) = &mut cx.exclusive else { return };
     let server = cx.server;
     let was_replica = server.data.is_replica();

@@ -20,7 +20,8 @@ use protocol::{ArgVec, SLOT_COUNT, Slot, tags};
 const NO_ORIGIN: &[u8] = b"0";
 /// Length of the run ID prefix that identifies this process in a mid-slot cursor.
 const ORIGIN_LEN: usize = 8;
-/// Precedes the origin if the source of a migration has been scanned.
+/// A cursor prefix for a slot that is being migrated: the source node has been scanned, and the scan continues on the
+/// target.
 const ON_TARGET: &[u8] = b">";
 
 /// Where a scan continues.

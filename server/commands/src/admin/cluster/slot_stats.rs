@@ -60,7 +60,7 @@ impl Metric {
     }
 }
 
-/// Returns the memory of a slot's keys, from at most `samples` keys in each database.
+/// Estimates the memory usage of a slot's keys by sampling at most `samples` keys in each database.
 fn memory_bytes(cx: &Cx<'_>, slot: Slot, samples: usize) -> u64 {
     let used = cx.server.data.keyspace().dbs().iter().filter(|db| db.key_count(slot) > 0);
     let estimates = used.map(|db| {

@@ -136,8 +136,8 @@ pub(super) fn setslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         ReplicaKinds::WithValkey => true,
         ReplicaKinds::WithOthers => false,
     };
-    // This node may have become a replica by giving away its last slot. The log must not grow during a pause, because a
-    // failover may be waiting for a replica to reach its end.
+    // Do not propagate the command if this node has become a replica by giving away its last slot, or while writes are
+    // paused: a failover may be waiting for a replica to reach the end of the write log.
     if is_sent && !cx.server.data.is_replica() && !cx.batch.writes_paused {
         send_to_replicas(cx, args.argv().head(if change == SlotChange::Stable { 4 } else { 5 }));
         let online = cx.server.replication.acked_by(0).min(known);
@@ -170,7 +170,8 @@ fn follow_setslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         && let Ok(cluster) = require_cluster(cx)
         && let Ok(SetSlot { slot, change, .. }) = SetSlot::parse(args, cx.now_ms)
     {
-        // Leave the decisions to the `cluster` thread, because one of them may close this connection.
+        // Let the `cluster` thread apply the resulting role and routing changes, because they may close this
+        // connection.
         cluster.change_for(cx.session, |machine, bus| machine.follow_slot_change(bus, slot, change));
     }
     cx.reply.ok();

@@ -1,4 +1,4 @@
-//! Makes changed parameters take effect: performs the [`ApplyAction`]s that their rows name.
+//! Makes changed parameters take effect, by performing the [`ApplyAction`]s that the parameter table lists for them.
 
 use crate::admin::acl::apply_to_sessions;
 use crate::exec::Cx;
@@ -25,7 +25,7 @@ fn failure(name: &'static str, reason: impl Into<String>) -> ApplyError {
     ApplyError { name, reason: reason.into() }
 }
 
-/// Replaces the configuration and performs the reactions. If this fails, restores the old configuration.
+/// Replaces the configuration and performs the actions in `reactions`. If one fails, restores the old configuration.
 pub(super) fn replace(
     cx: &mut Cx<'_>,
     proof: ExclusiveProof<'_>,
@@ -47,7 +47,7 @@ pub(super) fn replace(
             failure.name
         ));
         config.replace(proof, old);
-        // This reaction has not run yet, and running it now would remove passwords added with ACL SETUSER.
+        // `SetDefaultPassword` has not run yet, and running it now would remove passwords added with ACL SETUSER.
         reactions.remove(&ApplyAction::SetDefaultPassword);
         let _ = perform_all(cx, &reactions, &after, &before);
         return Err(failure);
@@ -82,7 +82,7 @@ fn is_working_directory(path: &Path) -> bool {
     id(path) == id(Path::new("."))
 }
 
-/// Performs one reaction. `moves` is true if the working directory changes.
+/// Performs one action. `moves` is true if the working directory changes.
 fn perform(
     cx: &mut Cx<'_>,
     reaction: ApplyAction,

@@ -25,7 +25,7 @@ impl Text {
         groups.into_iter().for_each(|group| group.show(self));
     }
 
-    /// Writes a line for each module, as stock does.
+    /// Writes a line for each module, as Redis does.
     pub(super) fn modules(&mut self) {
         for module in protocol::Module::ALL {
             let name = module.name();
@@ -48,7 +48,7 @@ impl Text {
             return self.text.push_str("\r\n");
         };
         self.text.push_str(separator);
-        // Percentiles have names of their own.
+        // Each percentile is written with its own name, such as `p50=`, so omit the metric's name.
         if !matches!(value, Value::Percentiles(_)) {
             self.text.extend([name, "="]);
         }

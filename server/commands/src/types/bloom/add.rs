@@ -1,7 +1,7 @@
 //! The commands that create Bloom filters and add items.
 //!
-//! A new filter is logged as BF.LOADCHUNK with its header, so that replicas and the AOF get the same one whatever their
-//! directives are. Items that were refused are not logged.
+//! A new filter is logged as BF.LOADCHUNK with its header, so that replicas and AOF replay create an identical filter
+//! regardless of their own settings. Items that were refused are not logged.
 
 use super::{NOT_FOUND, WRITES};
 use crate::common::prelude::*;
@@ -183,8 +183,8 @@ fn add_items(
         cx.keys.unchanged();
     }
     match &refusal {
-        // Redis logs the command even if the filter is full. It had the same effect there, so this is not a replication
-        // error.
+        // A Redis master logs the command even if the filter is full. The item was refused on the master too, so this
+        // is not a replication error.
         Some(error) if must_obey && *error == NON_SCALING => cx.reply.boolean(false),
         Some(error) if replies == ReplyShape::One && !has_changed => return Err(error.clone()),
         Some(error) => {

@@ -27,8 +27,8 @@ impl<'k> MultiKeyBudget<'k> {
     }
 }
 
-/// Checks memory and charges the budget for writing a value to every match after the first, which the normal OOM check
-/// covers. The copies total `bytes`, and replace values totaling `freed_bytes`.
+/// Checks memory and charges the budget for writing a value to several matches. The normal OOM check covers the first
+/// match, so only the other copies count here. They total `bytes`, and replace values totaling `freed_bytes`.
 pub(super) fn pay_for_copies(
     budget: &mut Budget,
     room: MemoryCheck<'_>,

@@ -12,7 +12,7 @@ pub(super) struct Change<'a> {
     pub path: &'a [u8],
     /// Whether a match has the type that the command operates on.
     pub applies_to: fn(View<'_>) -> bool,
-    /// The memory that each match grows by.
+    /// The number of bytes by which each match grows.
     pub added_bytes: usize,
     /// The change appends to strings. It may have to copy each string, and can only fail on the first match, so it
     /// needs no rollback.

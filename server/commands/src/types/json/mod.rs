@@ -30,7 +30,7 @@ use store::Keys;
 /// Even length and type queries need `ACCESS`, because a path filter can test any value.
 const READS: &[KeySpec] = &[KeySpec::index(1).flags(key!(RO | ACCESS))];
 const WRITES: &[KeySpec] = &[KeySpec::index(1).flags(key!(RW | UPDATE))];
-/// The reply shows the old or the new value.
+/// The key spec for write commands whose reply reveals the old or the new value.
 const READS_AND_WRITES: &[KeySpec] = &[KeySpec::index(1).flags(key!(RW | ACCESS | UPDATE))];
 
 const WRONG_TYPE: ReplyError = ReplyError::of_state("Existing key has wrong Redis type");
@@ -44,7 +44,7 @@ const EXPECTED_STRING: ReplyError =
 /// The default path.
 const ROOT: &[u8] = b".";
 
-/// Converts an error of the crate `json`, whose texts are complete replies.
+/// Converts an error from the `json` crate. Its message is used unchanged as the error reply.
 fn error(error: impl Display) -> ReplyError {
     ReplyError::new(error.to_string())
 }

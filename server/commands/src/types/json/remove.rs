@@ -32,7 +32,8 @@ fn del(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             let mut locations = path.locate(root, budget.with(root)).map_err(error)?;
             Location::keep_outermost(&mut locations);
             if is_in_doubt && Location::empty_the_root(&locations, root) {
-                // A replica can get the right result from a full sync.
+                // It is unknown whether the server that logged this command deleted the emptied key. A replica fails
+                // here, because a full sync gives it the right result. AOF replay can only record the ambiguity.
                 if !is_from_file {
                     return Err(MAY_BE_KEPT);
                 }

@@ -45,7 +45,7 @@ pub(super) fn is_from_file(cx: &Cx<'_>) -> bool {
     cx.session.must_obey() && !cx.session.is_any(SessionFlags::MASTER | SessionFlags::IMPORT)
 }
 
-/// Returns a logged command's mark. A command received from a stock server has none, regardless of its letter case.
+/// Returns a logged command's mark. A command received from Redis or Valkey has none, regardless of its letter case.
 fn mark_of(cx: &Cx<'_>, name: &[u8]) -> Option<SemanticsMark> {
     let counts =
         is_from_file(cx) || cx.session.must_obey() && cx.session.json_writer() == JsonWriteOrigin::Balas;
@@ -120,7 +120,8 @@ fn write_as_redis(
     let has_changed = cx.keys.changes() > changes_before;
     if is_unknown && verdict == Some(ValkeyBehavior::Runs(RedisCompatibility::None)) {
         cx.session.json_evidence.is_ambiguous = true;
-        // Balas logs only writes that change something.
+        // Balas logs only writes that change something, so a write without effect suggests that another server logged
+        // it.
         cx.session.json_evidence.contradicts_writer |= !has_changed;
     }
     if let Some(mark) = mark.filter(|_| cx.keys.is_logged() && has_changed) {

@@ -8,7 +8,8 @@ use json::{ArithmeticError, Format, Location, Operator, Selection, Value, View};
 use keyspace::types::json::JsonValue;
 use protocol::Resp;
 
-/// As in stock, an invalid operand is an error only if the path has a match of the right type.
+/// Applies an arithmetic operator to the numbers at a path. As in Redis, an invalid operand is an error only if the
+/// path matches a number.
 fn calculate(cx: &mut Cx<'_>, args: &mut Args<'_>, operator: Operator, event: &str) -> HandlerResult {
     let key = args.key()?;
     let path = args.bytes()?;

@@ -153,7 +153,7 @@ pub(super) fn create(cx: &mut Cx<'_>, key: &[u8], root: Value) {
     cx.keys.insert(key, NewValue::Object(JsonValue::from(root).into_object()), None);
 }
 
-/// Unlike SET, this keeps the expiry of the key.
+/// Replaces a whole document. Unlike SET, this keeps the key's expiry.
 pub(super) fn replace_root(root: &mut Value, new: Value) {
     let old = std::mem::replace(root, new);
     if old.memory_bytes() >= LAZY_BYTES_MIN {

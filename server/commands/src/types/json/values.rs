@@ -80,7 +80,8 @@ pub(super) fn number(reply: &mut Reply<'_>, number: Number) {
     }
 }
 
-/// The form of JSON.RESP: a container is an array that begins with its bracket.
+/// Writes a value in the format of JSON.RESP, where an array or object becomes a RESP array whose first element is `[`
+/// or `{`.
 pub(super) fn bracketed(reply: &mut Reply<'_>, value: View<'_>) {
     match value {
         _ if reply.overflow.is_some() => {}

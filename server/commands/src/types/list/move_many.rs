@@ -11,7 +11,8 @@ use session::BlockedOn;
 struct MoveCount {
     least: usize,
     most: usize,
-    /// BULK. Otherwise, the elements are pushed in the order in which they are popped.
+    /// True for BULK, which preserves the elements' order. With OBO, they are pushed in the order in which they are
+    /// popped.
     keeps_order: bool,
 }
 

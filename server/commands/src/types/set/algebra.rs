@@ -44,7 +44,8 @@ fn live<'k>(
 /// Calls `show` for each member that is in all sets.
 fn intersect<'k>(sets: &[Option<LiveMembers<'k>>], show: impl FnMut(Element<'k>) -> ControlFlow<()>) {
     let Some(mut sets) = sets.iter().copied().collect::<Option<Vec<_>>>() else { return };
-    // The smallest sets come first. Few members are left after them, so the order of the others does not matter.
+    // Move the three smallest sets to the front. Few candidates remain after intersecting those, so the order of the
+    // other sets does not matter.
     for first in 0..sets.len().min(3) {
         let smallest = (first..sets.len()).min_by_key(|&at| sets[at].len()).unwrap_or(first);
         sets.swap(first, smallest);
@@ -298,7 +299,7 @@ fn reply_count(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: Operation) -> Ha
     let names = (0..numkeys).map(|_| args.key()).collect::<Result<Vec<_>, _>>()?;
     let mut limit = 0;
     while !args.is_empty() {
-        // The exact count is a valid estimate.
+        // APPROX is accepted and ignored, because the exact count is a valid estimate.
         if matches!(operation, Operation::Unite) && args.flag("APPROX") {
             continue;
         }

@@ -189,7 +189,8 @@ fn add_with_options(
     };
     if let Some(message) = message.filter(|_| entry.id == NewId::Auto && !is_new) {
         let known = stream.idempotency().and_then(|records| records.find(message));
-        // From a master or an AOF, a message with the ID `*` is a duplicate even if its record has expired here.
+        // Treat a message with the ID `*` from a master or an AOF as a duplicate, even if its idempotency record has
+        // already expired on this node.
         if known.is_some() || cx.session.must_obey() {
             stream.idempotency_mut().count_duplicate();
             report_duplicate(cx, key, message, known);
@@ -232,7 +233,8 @@ fn report_duplicate(cx: &mut Cx<'_>, key: &[u8], message: Message<'_>, entry: Op
     report_change(cx, key);
     let Some(entry) = entry else { return cx.reply.null() };
     reply_id(&mut cx.reply, entry);
-    // WAIT after a duplicate must wait for the original, so the log has to advance.
+    // A WAIT after a duplicate must wait until the original entry is replicated. Logging the duplicate gives the client
+    // an offset after that entry to wait for.
     log::wrapped(cx, key, |log| log.count_duplicate(message, entry));
 }
 
@@ -349,7 +351,7 @@ fn xsetid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         cx.keys.rewrite(&args.argv().iter().collect::<Vec<_>>());
         super::log::progress_of_all(cx, key);
     }
-    // No entry has changed, so WATCH does not notice this.
+    // No entry has changed, so this does not trigger WATCH.
     cx.keys.changed_quietly(1);
     cx.keys.event(EventClasses::STREAM, "xsetid", key);
     cx.reply.ok();

@@ -159,7 +159,8 @@ fn xclaim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         }
     }
     if taken > 0 && claim.delivery_time_ms < now_ms {
-        // The entries become idle earlier than a blocked XREADGROUP CLAIM expects.
+        // The delivery time was backdated, so the entries become claimable earlier than a blocked XREADGROUP CLAIM
+        // expects. Wake such clients so that they check again.
         cx.keys.wake(target.key);
     }
     if advanced {

@@ -155,7 +155,8 @@ pub(super) fn release(cx: &mut Cx<'_>, key: &[u8], group: &[u8], released: &[(St
     }
 }
 
-/// Logs the state of an extended stream after RESTORE, because Redis 8 does not find it in the logged payload.
+/// After RESTORE, logs the stream state that was added in Redis 8, such as idempotency records. A Redis 8 replica
+/// cannot read that state from the logged payload.
 pub(super) fn log_restored_state(cx: &mut Cx<'_>, key: &[u8]) {
     if let Some(stream) = cx.keys.held_stream(key).filter(|stream| stream.is_extended()).cloned() {
         wrapped(cx, key, |log| log.whole_state(&stream, false));

@@ -1,8 +1,9 @@
 //! The stream commands.
 //!
-//! What a command does to a consumer group is logged as its result ([`log`]): XCLAIM for entries that were
-//! delivered or claimed, XGROUP SETID for how far the group has read, and XGROUP CREATECONSUMER. The commands and options
-//! of Redis 8 are logged as older commands, and where that is impossible as [wrapped](persistence::aof::wrapped) ones.
+//! Changes to consumer groups are logged as their results ([`log`]): XCLAIM for entries that were delivered or claimed,
+//! XGROUP SETID for how far the group has read, and XGROUP CREATECONSUMER. Commands and options added in Redis 8 are
+//! logged as equivalent older commands. If there is no equivalent, they are [wrapped](persistence::aof::wrapped) in
+//! EVAL.
 
 mod add;
 mod budget;
@@ -46,7 +47,7 @@ fn ids(args: &mut Args<'_>) -> Result<Vec<StreamId>, ReplyError> {
 
 /// The IDs after `IDS numids`.
 struct IdList<'a> {
-    /// Begins with the first ID.
+    /// The command's arguments, starting at the first ID.
     argv: Argv<'a>,
     len: usize,
 }
@@ -69,7 +70,8 @@ impl<'a> IdList<'a> {
     }
 }
 
-/// Reads KEEPREF, DELREF or ACKED into `references`. Returns false for another argument, and for a second of these.
+/// Parses KEEPREF, DELREF or ACKED into `references`. Returns false if the next argument is none of these, or if
+/// `references` is already set.
 fn take_references(args: &mut Args<'_>, references: &mut Option<ReferencePolicy>) -> bool {
     if references.is_some() {
         return false;

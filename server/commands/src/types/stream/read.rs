@@ -100,8 +100,9 @@ fn min_idle_ms(args: &mut Args<'_>, is_group: bool) -> Result<i64, ReplyError> {
     }
 }
 
-/// Returns the position of the first key by the command's key spec, which decides what is locked. It is wrong
-/// if a group or consumer after other options is called "streams".
+/// Returns the position of the first key according to the command's key spec, which determines the slots that are
+/// locked. This differs from the parsed position if GROUP follows other options and the group or consumer is named
+/// "streams".
 fn first_key(args: &Args<'_>, is_group: bool) -> usize {
     let skipped = if is_group { 4 } else { 1 };
     let found = args.argv().iter().skip(skipped).position(|word| word.eq_ignore_ascii_case(b"STREAMS"));
@@ -168,7 +169,7 @@ fn read(cx: &mut Cx<'_>, args: &mut Args<'_>, is_group: bool) -> HandlerResult {
         };
         served += usize::from(found);
     }
-    // Deliveries have been logged as commands of their own.
+    // Do not log the command itself, because its deliveries have already been logged separately.
     cx.keys.effects().keep_out_of_log();
     match served {
         0 => wait(cx, &query, &after),

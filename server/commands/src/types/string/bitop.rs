@@ -45,7 +45,7 @@ enum Source<'v> {
 }
 
 impl<'v> Source<'v> {
-    /// A key that does not exist has no bytes.
+    /// Treats a missing key as an empty string.
     fn of(value: Option<ValueRef<'v>>) -> Source<'v> {
         match value {
             None | Some(ValueRef::Object(_)) => Source::String(StringRef::from(&[][..])),

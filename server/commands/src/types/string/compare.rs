@@ -56,7 +56,7 @@ impl<'a> Comparison<'a> {
         self.kind
     }
 
-    /// A key that does not exist differs from everything.
+    /// Whether the condition is true for a missing key, which is unequal to every value and digest.
     pub(super) fn holds_without_key(self) -> bool {
         matches!(self.kind, ComparisonKind::NotEqual | ComparisonKind::DigestNotEqual)
     }
@@ -104,7 +104,8 @@ fn delex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Evaluates the condition of DELEX. An unknown one is `None`, and is an error only if the key is a string.
+/// Evaluates the condition of DELEX. `comparison` is `None` for an unrecognized condition, which is reported only if
+/// the key holds a string.
 fn exists_and_compares(
     cx: &mut Cx<'_>,
     key: &[u8],

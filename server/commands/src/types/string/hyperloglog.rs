@@ -52,7 +52,7 @@ fn pfadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     };
     cx.keys.changed_by(changes, key, EventClasses::STRING, "pfadd");
     if let Some(added) = corrupt_at {
-        // The earlier elements stay, as in Redis. So replicas and the AOF need them, too.
+        // As in Redis, the elements added before the error are kept, so they must be logged for replicas and the AOF.
         if changes > 0 {
             let words = [&b"PFADD"[..], key].into_iter().chain(elements.take(added));
             cx.keys.rewrite(&Vec::from_iter(words));
@@ -203,8 +203,8 @@ fn make_dense(cx: &mut Cx<'_>, key: &[u8]) -> Result<bool, ReplyError> {
     Ok(changed)
 }
 
-/// Adds the same elements to a sparse and a dense HyperLogLog. Both must count them alike, and with a small
-/// error.
+/// Adds the same elements to a sparse and a dense HyperLogLog, and checks that both give the same estimate and that it
+/// is close to the true count.
 fn pfselftest(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     const ELEMENTS: u64 = 1_000_000;
     let failed = |text: String| ReplyError::new(format!("TESTFAILED {text}"));

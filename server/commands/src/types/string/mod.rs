@@ -24,7 +24,8 @@ use std::ops::Range;
 /// A range smaller than an eighth of its string is copied, because sending it directly would keep the whole string in
 /// memory.
 const SENT_DIRECTLY_DIVISOR: usize = 8;
-/// A reference to a shorter compressed string would need about as much memory as its bytes.
+/// The minimum length for which a reply references a compressed string instead of decompressing it immediately. For a
+/// shorter string, the reference would need about as much memory as the bytes.
 const DEFERRED_MIN_BYTES: usize = 256;
 /// Up to this size of unsent replies, compressed strings are decoded immediately, which is faster.
 const DECODED_REPLIES_BYTES: usize = 64 * 1024;
@@ -70,7 +71,8 @@ fn reply_or_send(cx: &mut Cx<'_>, key: &[u8], sends_directly: bool) -> Result<bo
     Ok(true)
 }
 
-/// Returns a part of a string if it is long enough to be sent directly. `range` gets the length of the string.
+/// Returns a reference to part of a string, if the part is long enough to be sent without copying. `range` maps the
+/// string's length to the requested range.
 pub(super) fn large_part(
     entry: &Entry,
     session: &Session,
@@ -79,7 +81,8 @@ pub(super) fn large_part(
     large_part_of(entry.object_arc()?, session, range)
 }
 
-/// Returns a part of a compressed string if its reply may have to wait. Decoded, it would displace several keys meanwhile.
+/// Returns a reference to part of a compressed string, if the reply may have to wait in the output queue. This defers
+/// decompression, because a queued uncompressed copy would use as much memory as several compressed keys.
 pub(super) fn compressed_part(
     entry: &Entry,
     reply: &Reply<'_>,
@@ -167,7 +170,7 @@ pub(super) fn with_bytes<R>(
     }
 }
 
-/// Like [`with_bytes`], for a part of the string. `range` gets the length of the string.
+/// Like [`with_bytes`], for a part of the string. `range` maps the string's length to the requested range.
 pub(super) fn with_range<R>(
     value: Option<ValueRef<'_>>,
     range: impl FnOnce(usize) -> Range<usize>,

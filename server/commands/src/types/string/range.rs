@@ -64,7 +64,8 @@ fn setrange(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn getrange(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, start, end) = (args.key()?, args.i64()?, args.i64()?);
-    // Sending directly keeps the whole string in memory, so the client's limits would count the wrong size.
+    // Sending a range without copying keeps the whole string in memory, which the client's memory limits would not
+    // account for. Copy the range if the client has such a limit.
     let sends_directly = cx.can_send_directly() && !has_memory_limit(cx.session, cx.settings);
     let takes_compressed = cx.takes_compressed_strings();
     let entry = if cx.session.is(SessionFlags::PEEKS) { cx.keys.peek(key) } else { cx.keys.get(key) };

@@ -45,7 +45,7 @@ impl Aggregate {
     }
 }
 
-/// Replaces NaN with zero. It is the result of infinity minus infinity and of infinity times zero.
+/// Replaces NaN with zero. NaN results from infinity minus infinity, and from infinity times zero.
 fn nan_to_zero(value: f64) -> f64 {
     if value.is_nan() { 0.0 } else { value }
 }
@@ -56,7 +56,8 @@ struct Query<'a> {
     names: Vec<&'a [u8]>,
     weights: Vec<f64>,
     aggregate: Aggregate,
-    /// AGGREGATE COUNT was given, which only Redis 8.8 knows. A later option may have replaced it.
+    /// True if the arguments include AGGREGATE COUNT, even if a later AGGREGATE overrides it. Servers before Redis 8.8
+    /// cannot parse it, so the result is logged instead of the command.
     names_count: bool,
     with_scores: bool,
     /// LIMIT of ZINTERCARD; 0 for no limit.

@@ -302,8 +302,9 @@ impl Decoder<'_> {
     }
 }
 
-/// Parses a number of at most 15 digits without sign and exponent, and returns it with its length. Its digits and the
-/// power of ten are exact as doubles, so their quotient is rounded correctly.
+/// A fast path for numbers with at most 15 digits and no sign or exponent. Returns the number and its length in bytes.
+/// Both the digits and the power of ten are exactly representable as doubles, so dividing them gives a correctly
+/// rounded result.
 #[inline]
 fn short_decimal(text: &[u8]) -> Option<(f64, usize)> {
     let mut digits = 0i64;

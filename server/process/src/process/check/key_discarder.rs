@@ -1,7 +1,7 @@
 //! Lets a check load a dataset that does not fit in memory alongside the running server.
 //!
-//! Only AOF commands can depend on a loaded key. So when memory becomes scarce, keys that no command references are
-//! decoded and built as usual, then discarded.
+//! A loaded key is needed again only if a later AOF command uses it. So when memory becomes scarce, all other keys are
+//! decoded and built as usual, to validate and measure them, and then discarded.
 
 use command_table::table;
 use keyspace::hash::hash;

@@ -25,7 +25,7 @@ pub(super) fn check(settings: &Settings, is_sentinel: bool) -> io::Result<()> {
 fn check_data_files(settings: &Settings) -> io::Result<()> {
     let writable =
         |path: &Path| check_writable(path).map_err(failed(&format!("Can't write {}", path.display())));
-    // Files are replaced by temporary ones in the same directory.
+    // The server replaces a file by renaming a temporary file over it, so the directory must be writable too.
     let replaceable = |path: &Path| {
         let dir = parent_dir(path);
         check_writable(&dir.join("temp")).map_err(failed(&format!("Can't create files in {}", dir.display())))

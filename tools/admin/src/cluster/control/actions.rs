@@ -50,7 +50,7 @@ fn let_replicas_catch_up(node: &NodeDir, deployment: &TempDeployment<'_>) {
             .filter(|other| ports.contains(&other.port))
             .map(NodeDir::address)
             .collect();
-        // The test may hold a replica back on purpose.
+        // Ignore a timeout, because the test may be delaying a replica on purpose.
         let _ = replicas::wait_caught_up(&mut master, &replicas, &auth, TIMEOUT_MS, deployment.interrupt);
     }
 }

@@ -1,8 +1,9 @@
 //! Resets running nodes to their initial state, provided that a test has changed only what can be flushed.
 //!
-//! Other changes are only detected, and the caller replaces the nodes. A node counts as changed if its connection is
-//! closed, if its [fingerprint](NodeBaseline::fingerprint) differs, or if it has run a command of the category `@admin` that
-//! is not known to be harmless. So the effect of a new command cannot reach the next test.
+//! Other changes are detected but not undone, and the caller then replaces the nodes. A node counts as changed if its
+//! connection is closed, if its [fingerprint](NodeBaseline::fingerprint) differs, or if it has run an `@admin` command
+//! that is not listed as harmless. With this allowlist, commands added in the future cannot leak state into the next
+//! test.
 
 use super::status::State;
 use super::test_clients::{CONNECTION_NAME, wait_until_idle};
@@ -31,7 +32,7 @@ const HARMLESS: &[&str] = &[
     "monitor", "replconf", "restore-state|get", "role", "slowlog|get", "slowlog|len", "slowlog|reset",
 ];
 
-/// In a cluster, FLUSHALL keeps indexes and dictionaries.
+/// Commands whose effects survive a flush in a cluster, where FLUSHALL keeps search indexes and dictionaries.
 const LASTING_IN_CLUSTER: [&str; 2] = ["ft.create", "ft.dictadd"];
 
 /// The commands that clear non-replicated state. The last one creates the [`MARK`] field.
@@ -47,7 +48,8 @@ const CLEAR: [&str; 7] = [
     "MODULE HELP",
 ];
 
-/// If this field of INFO is missing, the test has reset the statistics, and its commands are unknown.
+/// An INFO field that serves as a marker. If it is missing, the test has reset the statistics, so they no longer show
+/// which commands it ran.
 const MARK: &str = "cmdstat_module|help";
 
 pub(super) struct Baseline(Vec<NodeBaseline>);

@@ -113,7 +113,7 @@ impl Clock {
     }
 }
 
-/// The signal can kill a server without a test clock.
+/// Fails unless every server has a test clock, because SIGUSR2 can kill a server without one.
 fn require_test_clocks(local: &LocalDeployment<'_>) -> Result<(), Error> {
     match servers(local).find(|node| !Report::path(&node.path).exists()) {
         Some(node) => Err(Error::refused(&node.address(), "does not support advancing time")),

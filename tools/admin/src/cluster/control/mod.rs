@@ -121,7 +121,8 @@ struct InitialState {
 struct Session<'a> {
     initial: InitialState,
     deployment: TempDeployment<'a>,
-    /// `None` if the configuration forbids a command that the baseline needs. Every reset then replaces the nodes.
+    /// The recorded initial state of the nodes. `None` if the configuration forbids a command needed to record it, in
+    /// which case every full reset replaces the nodes.
     baseline: Option<Baseline>,
     /// Whether a node has been paused since the last reset. Such a node can look unchanged even though a failover is
     /// imminent.

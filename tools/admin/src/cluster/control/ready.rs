@@ -1,5 +1,5 @@
-//! Waits until the running nodes serve all keys, agree about their roles, and have their links. Killed and paused
-//! nodes do not count.
+//! Waits until the running nodes serve all keys, agree on their roles, and are connected to each other. Killed and
+//! paused nodes are ignored.
 
 use super::status::running;
 use crate::cluster::temporary::TempDeployment;

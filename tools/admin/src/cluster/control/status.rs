@@ -1,5 +1,5 @@
-//! The state and role of each node. Unlike a survey, this module checks the processes, so it never waits for a paused
-//! node.
+//! The state and role of each node. The process state is checked before connecting, so a paused node never causes a
+//! wait.
 
 use super::baseline::with_short_timeout;
 use client::Client;

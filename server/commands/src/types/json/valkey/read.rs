@@ -200,7 +200,8 @@ pub(crate) fn resp(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     each(cx, args, false, bracketed)
 }
 
-/// Unlike in Redis, a member is an array of its name and value, and a double is a string.
+/// Writes a value in the format of Valkey's JSON.RESP. Unlike in Redis, an object member is an array of its name and
+/// value, and a double is a string.
 fn bracketed(reply: &mut Reply<'_>, value: View<'_>) {
     match value {
         _ if reply.overflow.is_some() => {}
@@ -247,7 +248,7 @@ fn position(array: Array<'_>, wanted: View<'_>, start: i64, end: i64) -> i64 {
     found.map_or(-1, |offset| start + offset as i64)
 }
 
-/// Unlike in Redis, 2 equals 2.0.
+/// Compares two values for JSON.ARRINDEX. Unlike in Redis, 2 equals 2.0.
 fn is_equal(left: View<'_>, right: View<'_>) -> bool {
     match (left, right) {
         (View::Number(left), View::Number(right)) => left.compare(right).is_some_and(|order| order.is_eq()),

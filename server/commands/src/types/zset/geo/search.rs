@@ -46,7 +46,7 @@ struct Query {
     store_dist: bool,
 }
 
-/// Reads a length, which errors call `name`.
+/// Reads a radius, width or height. `name` identifies it in the error message.
 fn length(args: &mut Args<'_>, name: &str) -> Result<f64, ReplyError> {
     let length = parse_double(args.bytes()?);
     length.ok_or_else(|| ReplyError::new(format!("ERR need numeric {name}")))
@@ -77,7 +77,7 @@ fn polygon(args: &mut Args<'_>) -> Result<Polygon, ReplyError> {
     (0..count).map(|_| point(args)).collect::<Result<_, _>>().map(Polygon::new)
 }
 
-/// What the parser needs to report the same errors as stock, in the same order.
+/// The context that the parser needs to report the same errors as Redis or Valkey, in the same order.
 #[derive(Clone, Copy)]
 struct Context<'z> {
     /// `None` if the key does not exist.
