@@ -78,7 +78,7 @@ metrics! {
     } {
         /// Failovers of a master that this Sentinel has performed or observed.
         count: u64 = all.count => counter("balas_sentinel_failovers_total");
-        /// The total duration of failovers in which this node replaced its master.
+        /// The total duration of failovers that this Sentinel has performed or observed.
         total_ms: i64 = all.total_ms => counter("balas_sentinel_failover_duration_seconds_total").divided_by(1e3);
         /// The duration of the last failover, from the old master's last reply to the switch.
         last_ms: Option<i64> = all.last.map(|last| last.took_ms)
