@@ -48,8 +48,8 @@ fn on_new_thread<T: Send>(task: impl FnOnce() -> T + Send) -> T {
 
 fn main() -> ExitCode {
     let start = match on_new_thread(dispatch) {
-        Next::Serve(start) => start,
-        Next::Exit(code) => return code,
+        DispatchOutcome::Serve(start) => start,
+        DispatchOutcome::Exit(code) => return code,
     };
     // This is the only thread again, so `prepare` may fork.
     match process::prepare(*start).and_then(|prepared| on_new_thread(|| process::run(prepared))) {
@@ -63,13 +63,13 @@ fn main() -> ExitCode {
 }
 
 /// What remains to be done after [`dispatch`].
-enum Next {
+enum DispatchOutcome {
     Serve(Box<server_args::Start>),
     Exit(ExitCode),
 }
 
 /// Runs the tool that the command line names, or reads the configuration of a server.
-fn dispatch() -> Next {
+fn dispatch() -> DispatchOutcome {
     commands::register();
     secrets::note(std::env::args_os().map(|arg| arg.to_string_lossy().into_owned()));
     let mut args: Vec<String> = std::env::args_os().map(|arg| text_of(arg.as_encoded_bytes())).collect();
@@ -123,7 +123,7 @@ fn dispatch() -> Next {
         [_, ..] if is_meant_as_command(&words[..1], has_stock_name) => administer(),
         _ => return configure(&args, Mode::Server),
     };
-    Next::Exit(code)
+    DispatchOutcome::Exit(code)
 }
 
 /// Whether the last word is a subcommand, possibly mistyped, rather than a configuration file. A file named like a
@@ -201,7 +201,7 @@ fn describe(error: &ConfigError) -> String {
     secrets::hide(error) + &advice.map(|advice| format!("\n{advice}")).unwrap_or_default()
 }
 
-fn configure(args: &[String], mode: Mode) -> Next {
+fn configure(args: &[String], mode: Mode) -> DispatchOutcome {
     let code = match server_args::parse(&without_sentinel_flag(args), mode_of(args, mode)) {
         Ok(server_args::CliAction::Version) => {
             say!("{}", server_args::version());
@@ -214,11 +214,11 @@ fn configure(args: &[String], mode: Mode) -> Next {
         }
         Ok(server_args::CliAction::TestMemory { megabytes }) => process::memory_test::run(megabytes),
         Ok(server_args::CliAction::CheckSystem) => process::system_check::run(),
-        Ok(server_args::CliAction::Serve(start)) => return Next::Serve(start),
+        Ok(server_args::CliAction::Serve(start)) => return DispatchOutcome::Serve(start),
         Err(error) => {
             complain!("{}", describe(&error));
             ExitCode::FAILURE
         }
     };
-    Next::Exit(code)
+    DispatchOutcome::Exit(code)
 }

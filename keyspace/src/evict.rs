@@ -24,7 +24,7 @@ use crate::entry::Entry;
 use crate::hash::hash;
 use crate::prefetch::Address;
 use crate::table::Item;
-use sweep::{Population, SPREAD_KEYS, STEP_KEYS, SampleCursor};
+use sweep::{EvictableKeys, SPREAD_KEYS, STEP_KEYS, SampleCursor};
 
 /// `maxmemory-policy`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -252,7 +252,8 @@ impl Evictor {
             let exhausted = self.exhausted.take().and_then(|db| keyspace.db(db));
             if self.victims_left == 0 || self.pool.is_empty() {
                 self.begin_round(keyspace, rng, gives_up)?;
-            } else if let Some(population) = exhausted.and_then(|db| Population::of(db, policy.is_volatile()))
+            } else if let Some(population) =
+                exhausted.and_then(|db| EvictableKeys::of(db, policy.is_volatile()))
             {
                 self.sample(&[population], rng, gives_up)?;
             }
@@ -316,7 +317,7 @@ impl Evictor {
     /// Adds a sample of each population to the pool. Returns how many evictions the samples are sufficient for.
     fn sample(
         &mut self,
-        populations: &[Population<'_>],
+        populations: &[EvictableKeys<'_>],
         rng: &mut fastrand::Rng,
         gives_up: &dyn Fn() -> bool,
     ) -> Result<usize, NoVictim> {
@@ -368,10 +369,14 @@ impl Evictor {
 
 /// Returns the databases to sample. A random policy does not compare keys, so it samples a single database, chosen at
 /// random and weighted by key count.
-fn populations<'k>(keyspace: &'k Keyspace, policy: Policy, rng: &mut fastrand::Rng) -> Vec<Population<'k>> {
-    let all = keyspace.dbs().iter().filter_map(|db| Population::of(db, policy.is_volatile()));
+fn populations<'k>(
+    keyspace: &'k Keyspace,
+    policy: Policy,
+    rng: &mut fastrand::Rng,
+) -> Vec<EvictableKeys<'k>> {
+    let all = keyspace.dbs().iter().filter_map(|db| EvictableKeys::of(db, policy.is_volatile()));
     let mut keys = 0;
-    let replaces_earlier = |population: &Population<'_>| {
+    let replaces_earlier = |population: &EvictableKeys<'_>| {
         keys += population.keys;
         rng.usize(..keys) < population.keys
     };

@@ -14,7 +14,7 @@
 //! | anything else | an unknown server, because Balas marks its own writes there |
 //!
 //! Balas 0.3 does not mark its writes, and its first base file can look exactly like one from Redis or Valkey.
-//! [`Hints`] help to tell them apart.
+//! [`OriginHints`] help to tell them apart.
 
 use crate::aof::{AofReader, Record};
 use crate::rdb::{Dialect, Event, Fork, Reader};
@@ -34,7 +34,7 @@ pub type AofPosition = (usize, u64);
 
 /// Clues about which server wrote an AOF base file, other than the file's contents.
 #[derive(Clone, Copy, Debug)]
-pub struct Hints {
+pub struct OriginHints {
     /// The AOF was never rewritten.
     pub is_first_base: bool,
     /// The dialect that the configuration selects for a new directory, unless it is the default.
@@ -63,7 +63,7 @@ impl Default for BaseOrigin {
 
 impl BaseOrigin {
     /// Reads the AUX fields at the beginning of an RDB base.
-    pub fn of_rdb(reader: &mut Reader<'_>, hints: Hints) -> BaseOrigin {
+    pub fn of_rdb(reader: &mut Reader<'_>, hints: OriginHints) -> BaseOrigin {
         let mut fields = Vec::new();
         let is_empty = loop {
             match reader.next() {

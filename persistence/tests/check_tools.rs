@@ -3,7 +3,7 @@
 #[macro_use]
 extern crate balas_tests;
 
-use balas_persistence::check::{AofMode, RdbMode, check_aof, check_aof_command, check_rdb};
+use balas_persistence::check::{AofCheckAction, RdbCheckScope, check_aof, check_aof_command, check_rdb};
 use balas_tests::dir::TempDir;
 use balas_tests::missing::tool;
 use balas_tests::process::Process;
@@ -57,7 +57,7 @@ fn rdb_reports_are_those_of_redis() {
             let file = dir.join("x.rdb");
             fs::write(&file, bytes).unwrap();
             let mut ours = Vec::new();
-            let code = check_rdb(&file, RdbMode::Validity, 1_900_000_000_000, &mut ours).unwrap();
+            let code = check_rdb(&file, RdbCheckScope::Validity, 1_900_000_000_000, &mut ours).unwrap();
             let ours = without_source_lines(&String::from_utf8(ours).unwrap());
             let (theirs, their_code) = stock("redis-check-rdb", &[file.to_str().unwrap()], "");
             let story = format!("{} variant {index}", path.display());
@@ -128,12 +128,12 @@ fn aof_reports_and_truncated_files_are_those_of_redis() {
     let dir = TempDir::new();
     let file = dir.join("x.aof");
     let name = file.to_str().unwrap();
-    let modes: [(&[&str], AofMode, &str); 5] = [
-        (&[], AofMode::Check, ""),
-        (&["--fix"], AofMode::Fix, "y\n"),
-        (&["--fix"], AofMode::Fix, "n\n"),
-        (&["--truncate-to-timestamp", "1500"], AofMode::TruncateToTimestamp(1500), ""),
-        (&["--truncate-to-timestamp", "500"], AofMode::TruncateToTimestamp(500), ""),
+    let modes: [(&[&str], AofCheckAction, &str); 5] = [
+        (&[], AofCheckAction::Check, ""),
+        (&["--fix"], AofCheckAction::Fix, "y\n"),
+        (&["--fix"], AofCheckAction::Fix, "n\n"),
+        (&["--truncate-to-timestamp", "1500"], AofCheckAction::TruncateToTimestamp(1500), ""),
+        (&["--truncate-to-timestamp", "500"], AofCheckAction::TruncateToTimestamp(500), ""),
     ];
     for sample in aof_samples() {
         for (flags, mode, answer) in modes {
@@ -170,7 +170,7 @@ fn reports_of_multi_part_aofs_are_those_of_redis() {
         (&base[..100], SET, SET),
         (b"", "", ""),
     ] {
-        for (flags, mode) in [(&[][..], AofMode::Check), (&["--fix"][..], AofMode::Fix)] {
+        for (flags, mode) in [(&[][..], AofCheckAction::Check), (&["--fix"][..], AofCheckAction::Fix)] {
             let write = || {
                 fs::write(dir.join("b"), base).unwrap();
                 fs::write(dir.join("i1"), first).unwrap();

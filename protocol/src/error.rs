@@ -27,12 +27,12 @@ pub enum ErrorKind {
 ///
 /// Errors that Redis also has must match its text byte for byte, because clients compare the text.
 #[derive(Clone, Eq)]
-pub struct ReplyError(Text);
+pub struct ReplyError(ErrorRepr);
 
 /// The kind is repeated in each variant so that it fits in the enum's padding. Size matters, because every handler
 /// returns this type.
 #[derive(Clone, PartialEq, Eq)]
-enum Text {
+enum ErrorRepr {
     Fixed(ErrorKind, &'static [u8]),
     Owned(ErrorKind, Box<[u8]>),
 }
@@ -111,18 +111,18 @@ impl ReplyError {
     }
 
     pub const fn of(kind: ErrorKind, text: &'static str) -> ReplyError {
-        ReplyError(Text::Fixed(kind, text.as_bytes()))
+        ReplyError(ErrorRepr::Fixed(kind, text.as_bytes()))
     }
 
     #[inline]
     pub fn with_kind(mut self, kind: ErrorKind) -> ReplyError {
-        let (Text::Fixed(own, _) | Text::Owned(own, _)) = &mut self.0;
+        let (ErrorRepr::Fixed(own, _) | ErrorRepr::Owned(own, _)) = &mut self.0;
         *own = kind;
         self
     }
 
     pub fn kind(&self) -> ErrorKind {
-        let (Text::Fixed(kind, _) | Text::Owned(kind, _)) = self.0;
+        let (ErrorRepr::Fixed(kind, _) | ErrorRepr::Owned(kind, _)) = self.0;
         kind
     }
 
@@ -135,7 +135,7 @@ impl ReplyError {
                 *b = b' ';
             }
         }
-        ReplyError(Text::Owned(ErrorKind::Refused, text.into()))
+        ReplyError(ErrorRepr::Owned(ErrorKind::Refused, text.into()))
     }
 
     /// The error for a wrong number of arguments. `name` is the full name of the command, such as `config|get`.
@@ -226,8 +226,8 @@ impl ReplyError {
     /// Returns the error code and message, without the leading `-`.
     pub fn as_bytes(&self) -> &[u8] {
         match &self.0 {
-            Text::Fixed(_, text) => text,
-            Text::Owned(_, text) => text,
+            ErrorRepr::Fixed(_, text) => text,
+            ErrorRepr::Owned(_, text) => text,
         }
     }
 

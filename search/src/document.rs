@@ -34,12 +34,12 @@ pub(crate) enum RawValue {
 
 #[derive(Clone, Debug)]
 pub struct Document {
-    content: Content,
+    content: ExtractedValues,
     growth_bytes: usize,
 }
 
 #[derive(Clone, Debug)]
-enum Content {
+enum ExtractedValues {
     /// A hash's values: the schema fields in order, and the inputs for options such as FILTER.
     Fields(Vec<RawValue>, Vec<Option<SharedBytes>>),
     /// A JSON document that shares memory with the key. Paths are evaluated later, because they can have many matches.
@@ -67,11 +67,11 @@ impl Document {
                 let inputs =
                     Vec::from_iter(inputs.map(|input| hash.live(now_ms).share(&input.location.identifier)));
                 growth_bytes += inputs.iter().flatten().map(|value| value.len()).sum::<usize>();
-                Content::Fields(values, inputs)
+                ExtractedValues::Fields(values, inputs)
             }
             Source::Json(root) => {
                 growth_bytes += GROWTH_PER_BYTE * root.memory_bytes();
-                Content::Json(root.clone())
+                ExtractedValues::Json(root.clone())
             }
         };
         Document { content, growth_bytes }
@@ -85,8 +85,8 @@ impl Document {
     /// Returns the document's language, score and payload, or `None` if the index's FILTER rejects it.
     pub(crate) fn properties(&self, definition: &Definition, key: &[u8]) -> Option<DocumentProperties> {
         let row = definition.rules.inputs.iter().enumerate().map(|(place, input)| match &self.content {
-            Content::Fields(_, inputs) => Some(Value::Text(inputs.get(place)?.as_ref()?.to_vec())),
-            Content::Json(root) => input.location.select(root).first().map(|&value| value.into()),
+            ExtractedValues::Fields(_, inputs) => Some(Value::Text(inputs.get(place)?.as_ref()?.to_vec())),
+            ExtractedValues::Json(root) => input.location.select(root).first().map(|&value| value.into()),
         });
         definition.properties(key, row.map(|value| value.unwrap_or(Value::Missing)).collect())
     }
@@ -94,8 +94,8 @@ impl Document {
     /// Returns the values in the order of the schema.
     pub(crate) fn into_values(self, definition: &Definition) -> Result<Vec<RawValue>, DocumentError> {
         match self.content {
-            Content::Fields(values, _) => Ok(values),
-            Content::Json(root) => definition
+            ExtractedValues::Fields(values, _) => Ok(values),
+            ExtractedValues::Json(root) => definition
                 .fields
                 .iter()
                 .map(|field| from_json(field, &field.location.select(&root)))

@@ -7,7 +7,7 @@ use crate::highlight::HighlightOptions;
 use crate::hits::Order;
 use crate::limits;
 use crate::node_options::check_limit;
-use crate::query::{self, Context, Node};
+use crate::query::{self, Node, ParseOptions};
 use crate::scoring::Scorer;
 use crate::words::Language;
 use keyspace::types::number::parse_double;
@@ -19,7 +19,7 @@ pub(crate) type ReturnField<'a> = (&'a [u8], &'a [u8]);
 /// The parsed options, before defaults are applied and names are resolved.
 #[derive(Default)]
 pub(crate) struct Options<'a> {
-    pub context: Context<'a>,
+    pub context: ParseOptions<'a>,
     pub dialect: Option<usize>,
     pub sort_by: Option<(&'a [u8], Order)>,
     pub limit: Option<(usize, usize)>,

@@ -7,30 +7,30 @@ pub(crate) type DocId = u32;
 
 /// A set of documents that needs no allocation in the common case of a single member.
 #[derive(Clone, Default)]
-pub(crate) enum Postings {
+pub(crate) enum VectorDocs {
     #[default]
     Empty,
     One(DocId),
     Many(Box<RoaringBitmap>),
 }
 
-impl Postings {
+impl VectorDocs {
     pub(crate) fn is_empty(&self) -> bool {
-        matches!(self, Postings::Empty)
+        matches!(self, VectorDocs::Empty)
     }
 
     /// Returns the estimated growth in bytes. Requires: `doc` is absent.
     pub(crate) fn insert(&mut self, doc: DocId) -> usize {
         match self {
-            Postings::Empty => {
-                *self = Postings::One(doc);
+            VectorDocs::Empty => {
+                *self = VectorDocs::One(doc);
                 0
             }
-            Postings::One(first) => {
-                *self = Postings::Many(Box::new(RoaringBitmap::from_iter([*first, doc])));
+            VectorDocs::One(first) => {
+                *self = VectorDocs::Many(Box::new(RoaringBitmap::from_iter([*first, doc])));
                 BITMAP_BYTES
             }
-            Postings::Many(docs) => {
+            VectorDocs::Many(docs) => {
                 docs.insert(doc);
                 ENTRY_BYTES
             }
@@ -39,14 +39,14 @@ impl Postings {
 
     /// Returns the estimated bytes that are freed. Requires: `doc` is present.
     pub(crate) fn remove(&mut self, doc: DocId) -> usize {
-        let Postings::Many(docs) = self else {
-            *self = Postings::Empty;
+        let VectorDocs::Many(docs) = self else {
+            *self = VectorDocs::Empty;
             return 0;
         };
         docs.remove(doc);
         match docs.min() {
             Some(last) if docs.max() == Some(last) => {
-                *self = Postings::One(last);
+                *self = VectorDocs::One(last);
                 BITMAP_BYTES
             }
             _ => ENTRY_BYTES,
@@ -56,9 +56,9 @@ impl Postings {
     #[inline]
     pub(crate) fn any(&self, mut test: impl FnMut(DocId) -> bool) -> bool {
         match self {
-            Postings::Empty => false,
-            Postings::One(doc) => test(*doc),
-            Postings::Many(docs) => docs.iter().any(test),
+            VectorDocs::Empty => false,
+            VectorDocs::One(doc) => test(*doc),
+            VectorDocs::Many(docs) => docs.iter().any(test),
         }
     }
 

@@ -40,14 +40,14 @@ impl Drop for TransientMemory {
 
 /// A reference-counted, copy-on-write value.
 #[derive(Default)]
-pub(crate) struct Shared<T>(Arc<(T, TransientMemory)>);
+pub(crate) struct CowArc<T>(Arc<(T, TransientMemory)>);
 
-impl<T> Shared<T> {
-    pub(crate) fn new(value: T) -> Shared<T> {
-        Shared(Arc::new((value, TransientMemory::default())))
+impl<T> CowArc<T> {
+    pub(crate) fn new(value: T) -> CowArc<T> {
+        CowArc(Arc::new((value, TransientMemory::default())))
     }
 
-    pub(crate) fn is(&self, other: &Shared<T>) -> bool {
+    pub(crate) fn is(&self, other: &CowArc<T>) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
@@ -57,31 +57,31 @@ impl<T> Shared<T> {
     }
 }
 
-impl<T: Clone> Shared<T> {
+impl<T: Clone> CowArc<T> {
     /// Returns a mutable reference, first copying the value if it is shared. `bytes` computes the size of that copy.
     #[inline]
     pub(crate) fn edit(&mut self, bytes: impl FnOnce(&T) -> usize) -> &mut T {
         if !self.0.is_unique() {
             self.retire(bytes(self));
-            *self = Shared::new(T::clone(self));
+            *self = CowArc::new(T::clone(self));
         }
         &mut Arc::get_mut(&mut self.0).expect("it has one owner").0
     }
 }
 
-impl<T: Clone> Shared<Vec<T>> {
+impl<T: Clone> CowArc<Vec<T>> {
     pub(crate) fn edit_list(&mut self) -> &mut Vec<T> {
         self.edit(|list| size_of_val(&list[..]))
     }
 }
 
-impl<T> Clone for Shared<T> {
+impl<T> Clone for CowArc<T> {
     fn clone(&self) -> Self {
-        Shared(self.0.clone())
+        CowArc(self.0.clone())
     }
 }
 
-impl<T> Deref for Shared<T> {
+impl<T> Deref for CowArc<T> {
     type Target = T;
 
     #[inline]

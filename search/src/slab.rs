@@ -1,6 +1,6 @@
 //! A sparse array indexed by small IDs. Unused IDs take no memory, and clones share unmodified pages.
 
-use crate::shared::{Shared, TransientMemory};
+use crate::shared::{CowArc, TransientMemory};
 use std::ops::{Index, IndexMut};
 use triomphe::{Arc, HeaderSlice};
 
@@ -59,7 +59,7 @@ impl<T: Clone + Default> Page<T> {
 struct Branch<T> {
     /// One bit per full page.
     full: u64,
-    pages: Shared<Vec<Option<Page<T>>>>,
+    pages: CowArc<Vec<Option<Page<T>>>>,
 }
 
 #[derive(Clone)]
@@ -152,7 +152,7 @@ impl<T: Clone + Default> Slab<T> {
     fn page_mut(&mut self, id: u32) -> &mut Page<T> {
         let (branch, page) = path(id);
         while self.branches.len() <= branch {
-            self.branches.push(Branch { full: 0, pages: Shared::default() });
+            self.branches.push(Branch { full: 0, pages: CowArc::default() });
         }
         let pages = self.branches[branch].pages.edit_list();
         pages.resize_with(pages.len().max(page + 1), || None);

@@ -3,7 +3,7 @@
 //! The caller defines the order, so an item can be the ID of a value stored elsewhere. As with `partition_point`, a
 //! position is specified by a predicate, `is_before`, which is true for all items before it.
 
-use crate::shared::Shared;
+use crate::shared::CowArc;
 
 /// A leaf with more items is split.
 const LEAF_LEN: usize = 512;
@@ -32,13 +32,13 @@ pub(crate) fn trim<T>(items: &mut Vec<T>, spare: usize) {
 /// **Invariant:** no leaf is empty.
 #[derive(Clone)]
 pub(crate) struct SortedList<T> {
-    leaves: Shared<Vec<Shared<Vec<T>>>>,
+    leaves: CowArc<Vec<CowArc<Vec<T>>>>,
     len: usize,
 }
 
 impl<T> Default for SortedList<T> {
     fn default() -> Self {
-        SortedList { leaves: Shared::default(), len: 0 }
+        SortedList { leaves: CowArc::default(), len: 0 }
     }
 }
 
@@ -86,7 +86,7 @@ impl<T: Copy> SortedList<T> {
         let (leaf, at) = self.find(is_before);
         let leaves = self.leaves.edit_list();
         if leaves.is_empty() {
-            leaves.push(Shared::default());
+            leaves.push(CowArc::default());
         }
         let items = leaves[leaf].edit_list();
         if items.len() == items.capacity() {
@@ -97,7 +97,7 @@ impl<T: Copy> SortedList<T> {
         if items.len() > LEAF_LEN {
             let upper = items.split_off(LEAF_LEN / 2);
             trim(items, SPARE);
-            leaves.insert(leaf + 1, Shared::new(upper));
+            leaves.insert(leaf + 1, CowArc::new(upper));
         }
     }
 

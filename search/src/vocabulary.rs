@@ -6,7 +6,7 @@ use crate::definition::{Definition, Field, FieldKind};
 use crate::error::Error;
 use crate::index::{Index, Visibility};
 use crate::options::Options;
-use crate::query::{self, Dictionary, Node, Pattern, TextFields};
+use crate::query::{self, Node, Pattern, TermSource, TextFields};
 use crate::reply::reply_to;
 use crate::wire::{Reader, Writer};
 use keyspace::types::number::double_text;
@@ -80,7 +80,7 @@ impl TagValues {
         let mut counts = TermCounts::default();
         let add = &mut |tag: &[u8], documents| counts.add((0, tag.to_vec()), documents);
         index.for_each_term(
-            Dictionary::Tags(self.field),
+            TermSource::Tags(self.field),
             None,
             1,
             is_visible,
@@ -164,7 +164,7 @@ impl SpellCheck {
                 if !counts.terms.contains_key(&(number, word.clone())) {
                     let add = &mut |term: &[u8], documents| counts.add((number, term.to_vec()), documents);
                     index.for_each_term(
-                        Dictionary::Words(fields),
+                        TermSource::Words(fields),
                         Some(pattern),
                         most,
                         is_visible,

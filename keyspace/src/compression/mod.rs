@@ -26,7 +26,7 @@ pub use train::{TRAINING_BYTES, train};
 use crate::compressor::Codec;
 use crate::db::Keyspace;
 use crate::dictionary::Dictionary;
-use sample::{Comparison, RandomStrings};
+use sample::{DictionaryComparison, RandomStrings};
 use std::sync::Arc;
 use train::Trainer;
 
@@ -81,8 +81,8 @@ impl Compression {
         }
         let candidate = trainer.finish(&mut pace);
         let strings = RandomStrings::new(keyspace, rng.fork()).favoring_long();
-        let Comparison { stored_bytes, old, new } =
-            Comparison::of(strings, &current, &candidate, &mut || pace(sample::ENCODER_BYTES));
+        let DictionaryComparison { stored_bytes, old, new } =
+            DictionaryComparison::of(strings, &current, &candidate, &mut || pace(sample::ENCODER_BYTES));
         let is_better = match preference {
             DictionaryPreference::Current => new.bytes + old.bytes / MIN_GAIN_DIVISOR < old.bytes,
             DictionaryPreference::New => new.bytes <= old.bytes,

@@ -27,7 +27,7 @@ const STEP_BYTES: usize = 16 * 1024;
 #[derive(Default)]
 pub struct RecompressionPass {
     position: Position,
-    trial: Option<CodecEvaluation>,
+    trial: Option<DictionaryTrial>,
     freed_bytes: i64,
 }
 
@@ -39,7 +39,7 @@ struct Position {
     cursor: u64,
 }
 
-struct CodecEvaluation {
+struct DictionaryTrial {
     previous: Arc<Codec>,
     candidate: Arc<Codec>,
     /// The net bytes that the candidate saves over all visited strings. Strings that would grow count negatively.
@@ -49,7 +49,7 @@ struct CodecEvaluation {
 
 impl RecompressionPass {
     pub(super) fn with_trial(previous: Arc<Codec>, candidate: Arc<Codec>) -> RecompressionPass {
-        let trial = CodecEvaluation { previous, candidate, gain_bytes: 0, needs_second_pass: false };
+        let trial = DictionaryTrial { previous, candidate, gain_bytes: 0, needs_second_pass: false };
         RecompressionPass { trial: Some(trial), ..RecompressionPass::default() }
     }
 

@@ -22,7 +22,7 @@ const SKIPPED_MIN_STRINGS: usize = 64;
 const LENGTH_CLASSES: usize = LENGTHS.end().ilog2() as usize + 1;
 /// Writes always try to compress strings of at least this length, because even a few successes save a lot of memory.
 const SKIPPED_MAX_BYTES: usize = 16 * 1024;
-/// Approximate bytes used by [`RandomStrings`]. `ENCODER_BYTES` is the same estimate for a [`Comparison`]'s encoder.
+/// Approximate bytes used by [`RandomStrings`]. `ENCODER_BYTES` is the same estimate for a [`DictionaryComparison`]'s encoder.
 pub(super) const WORK_BYTES: usize = 128 * 1024;
 pub(super) const ENCODER_BYTES: usize = 256 * 1024;
 /// How long to wait for a slot lock, which a script may hold for a long time.
@@ -115,21 +115,21 @@ impl<'k> RandomStrings<'k> {
 
 /// The total size of the sampled strings: as stored now, with the current dictionary, and with a candidate dictionary.
 #[derive(Default)]
-pub(super) struct Comparison {
+pub(super) struct DictionaryComparison {
     pub stored_bytes: usize,
-    pub old: Score,
-    pub new: Score,
+    pub old: DictionaryScore,
+    pub new: DictionaryScore,
 }
 
-impl Comparison {
+impl DictionaryComparison {
     pub(super) fn of(
         mut strings: RandomStrings<'_>,
         current: &Codec,
         candidate: &DictionaryContent,
         pace: &mut dyn FnMut(),
-    ) -> Comparison {
+    ) -> DictionaryComparison {
         let candidate = Codec::new(Dictionary::for_measuring(candidate.clone()));
-        let (mut result, mut compared_bytes) = (Comparison::default(), 0);
+        let (mut result, mut compared_bytes) = (DictionaryComparison::default(), 0);
         while compared_bytes < COMPARED_BYTES
             && let Some(string) = strings.next(current, pace)
         {
@@ -146,14 +146,14 @@ impl Comparison {
 
 /// How well one dictionary compresses the sample.
 #[derive(Default)]
-pub(super) struct Score {
+pub(super) struct DictionaryScore {
     pub bytes: usize,
     strings_by_class: [usize; LENGTH_CLASSES],
     /// A bitmask of the length classes that contain at least one compressible string.
     compressible: u32,
 }
 
-impl Score {
+impl DictionaryScore {
     fn add(&mut self, string: &SampledString, bytes: usize) {
         let class = length_class(string.text.len());
         self.bytes += bytes * string.weight;

@@ -29,19 +29,19 @@ const JUMP: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// The keys of a database that may be evicted.
 #[derive(Clone, Copy)]
-pub(super) struct Population<'k> {
+pub(super) struct EvictableKeys<'k> {
     pub db: &'k Db,
     pub keys: usize,
     key_counts: VisibleKeyCounts<'k>,
     only_expiring: bool,
 }
 
-impl Population<'_> {
+impl EvictableKeys<'_> {
     /// Returns `None` if there are no such keys.
-    pub(super) fn of(db: &Db, only_expiring: bool) -> Option<Population<'_>> {
+    pub(super) fn of(db: &Db, only_expiring: bool) -> Option<EvictableKeys<'_>> {
         let key_counts = if only_expiring { db.visible_expires() } else { db.visible_keys() }?;
         let keys = key_counts.total();
-        (keys > 0).then_some(Population { db, keys, key_counts, only_expiring })
+        (keys > 0).then_some(EvictableKeys { db, keys, key_counts, only_expiring })
     }
 
     /// Returns the slots and in-slot ranks of `count` consecutive keys, starting at rank `skipped` and wrapping around
@@ -78,12 +78,12 @@ impl SampleCursor {
     /// [`Db::lock_unless`].
     pub(super) fn sample(
         &mut self,
-        population: Population<'_>,
+        population: EvictableKeys<'_>,
         wanted: usize,
         gives_up: &dyn Fn() -> bool,
         mut visit: impl FnMut(Slot, &Entry),
     ) -> Result<(), NoVictim> {
-        let Population { db, keys, only_expiring, .. } = population;
+        let EvictableKeys { db, keys, only_expiring, .. } = population;
         let (steps, step_keys) =
             if keys <= wanted { (1, keys) } else { (wanted.div_ceil(STEP_KEYS), STEP_KEYS) };
         let mut places = Vec::with_capacity(2 * steps);

@@ -33,16 +33,16 @@ pub(super) struct Chunk {
 
 /// The encoded size of a run of elements, split into data bytes and header bytes.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-struct Size {
+struct EncodedSize {
     data: u32,
     headers: u32,
 }
 
-impl Size {
+impl EncodedSize {
     #[inline]
-    fn of(header: u64) -> Size {
+    fn of(header: u64) -> EncodedSize {
         let data = u32::try_from(data_len(header)).expect("large elements are not in chunks");
-        Size { data, headers: varint::len_of(header) as u32 }
+        EncodedSize { data, headers: varint::len_of(header) as u32 }
     }
 
     fn total(self) -> usize {
@@ -52,7 +52,7 @@ impl Size {
 
 /// The position before an element, or after the last one. Adding or removing an earlier element invalidates it.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Pos(Size);
+pub(super) struct Pos(EncodedSize);
 
 /// Returns the size of the block for a chunk of `bytes`.
 fn capacity_of(bytes: usize) -> usize {
@@ -69,7 +69,7 @@ fn indices(range: &Range<u32>) -> Range<usize> {
 impl Chunk {
     pub(super) fn with_capacity(bytes: usize) -> Chunk {
         let mut chunk = Chunk::default();
-        chunk.arrange(capacity_of(bytes), Size::default());
+        chunk.arrange(capacity_of(bytes), EncodedSize::default());
         chunk
     }
 
@@ -89,7 +89,10 @@ impl Chunk {
 
     #[inline]
     pub(super) fn end(&self) -> Pos {
-        Pos(Size { data: self.data.end - self.data.start, headers: self.headers.end - self.headers.start })
+        Pos(EncodedSize {
+            data: self.data.end - self.data.start,
+            headers: self.headers.end - self.headers.start,
+        })
     }
 
     /// Returns the position `count` elements after `pos`, or the end.
@@ -97,7 +100,10 @@ impl Chunk {
     pub(super) fn after(&self, Pos(pos): Pos, count: usize) -> Pos {
         let mut headers = &self.bytes[indices(&(self.headers.start..self.headers.end - pos.headers))];
         let data: usize = (0..count).map_while(|_| take_first(&mut headers)).map(data_len).sum();
-        Pos(Size { data: pos.data + data as u32, headers: self.end().0.headers - headers.len() as u32 })
+        Pos(EncodedSize {
+            data: pos.data + data as u32,
+            headers: self.end().0.headers - headers.len() as u32,
+        })
     }
 
     /// Returns the position `count` elements before `pos`, or the start.
@@ -105,7 +111,7 @@ impl Chunk {
     pub(super) fn before(&self, Pos(pos): Pos, count: usize) -> Pos {
         let mut headers = &self.bytes[indices(&(self.headers.end - pos.headers..self.headers.end))];
         let data: usize = (0..count).map_while(|_| take_last(&mut headers)).map(data_len).sum();
-        Pos(Size { data: pos.data - data as u32, headers: headers.len() as u32 })
+        Pos(EncodedSize { data: pos.data - data as u32, headers: headers.len() as u32 })
     }
 
     #[inline]
@@ -178,7 +184,7 @@ impl Chunk {
 
     #[inline(always)]
     fn push_header(&mut self, header: u64) -> &mut [u8] {
-        let size = Size::of(header);
+        let size = EncodedSize::of(header);
         self.reserve_back(size);
         let (data_start, header_end) = (self.data.end, self.headers.start);
         self.data.end += size.data;
@@ -191,14 +197,14 @@ impl Chunk {
             return self.push_back(element);
         }
         let header = header_of(element);
-        let (Pos(before), size) = (pos, Size::of(header));
+        let (Pos(before), size) = (pos, EncodedSize::of(header));
         if pos == self.start() {
             self.extend_front(size);
         } else {
             self.reserve_back(size);
             self.move_rest(
                 pos,
-                Pos(Size { data: before.data + size.data, headers: before.headers + size.headers }),
+                Pos(EncodedSize { data: before.data + size.data, headers: before.headers + size.headers }),
             );
         }
         let data =
@@ -236,7 +242,7 @@ impl Chunk {
     pub(super) fn shrink_to_fit(&mut self) {
         let capacity = capacity_of(self.byte_len());
         if capacity < self.capacity() {
-            self.arrange(capacity, Size::default());
+            self.arrange(capacity, EncodedSize::default());
         }
     }
 
@@ -244,20 +250,20 @@ impl Chunk {
     #[inline]
     pub(super) fn shrink_if_sparse(&mut self, elements: usize) {
         if let Some(capacity) = smaller_block(self.byte_len(), elements, self.capacity()) {
-            self.arrange(capacity, Size::default());
+            self.arrange(capacity, EncodedSize::default());
         }
     }
 
     /// Makes room for an element before the first one.
     #[inline]
-    fn extend_front(&mut self, size: Size) {
+    fn extend_front(&mut self, size: EncodedSize) {
         if self.data.start < size.data || self.capacity() < (self.headers.end + size.headers) as usize {
             // Split the free space between data and headers in their current proportion, so that both run out together.
             let (capacity, needed) = (self.capacity_for(size), self.byte_len() + size.total());
             let free = (capacity - needed) as u64;
             let for_headers = free * u64::from(self.end().0.headers + size.headers) / needed as u64;
             let data = size.data + (free - for_headers) as u32;
-            self.arrange(capacity, Size { data, headers: size.headers + for_headers as u32 });
+            self.arrange(capacity, EncodedSize { data, headers: size.headers + for_headers as u32 });
         }
         self.data.start -= size.data;
         self.headers.end += size.headers;
@@ -265,9 +271,9 @@ impl Chunk {
 
     /// Makes sure that `size` is free after the last element.
     #[inline(always)]
-    fn reserve_back(&mut self, size: Size) {
+    fn reserve_back(&mut self, size: EncodedSize) {
         if ((self.headers.start - self.data.end) as usize) < size.total() {
-            self.arrange(self.capacity_for(size), Size::default());
+            self.arrange(self.capacity_for(size), EncodedSize::default());
         }
     }
 
@@ -284,7 +290,7 @@ impl Chunk {
         }
     }
 
-    fn capacity_for(&self, more: Size) -> usize {
+    fn capacity_for(&self, more: EncodedSize) -> usize {
         let (needed, present) = (self.byte_len() + more.total(), self.capacity());
         if needed <= present {
             present
@@ -296,7 +302,7 @@ impl Chunk {
     /// Rearranges the chunk to have `front` free before the first element, and the rest of `capacity` free after the
     /// last.
     #[cold]
-    fn arrange(&mut self, capacity: usize, front: Size) {
+    fn arrange(&mut self, capacity: usize, front: EncodedSize) {
         let Pos(used) = self.end();
         let old_data = indices(&self.data);
         let old_headers = indices(&self.headers);
@@ -329,7 +335,7 @@ impl Chunk {
 /// Returns the encoded size of an element in bytes, including its header.
 #[inline]
 pub(super) fn element_len(element: Element<'_>) -> usize {
-    Size::of(header_of(element)).total()
+    EncodedSize::of(header_of(element)).total()
 }
 
 /// Appends an element with its header before it, for a sequence that is read only forwards.

@@ -470,7 +470,7 @@ impl Listpack {
 
     /// Replaces `removed_len` bytes at `at` (nothing or one entry) with an entry for `element`.
     fn splice(&mut self, at: usize, removed_len: usize, element: Element<'_>) {
-        let entry = Encoded::of(element);
+        let entry = EncodedEntry::of(element);
         let (old_len, new_len) = (self.bytes.len(), self.bytes.len() - removed_len + entry.len());
         assert!(new_len <= u32::MAX as usize, "the length of a listpack has 32 bits");
         let bytes = self.bytes.edit(new_len.saturating_sub(old_len));
@@ -532,7 +532,7 @@ impl Builder {
                 text.len() + 2
             }
             Element::Bytes(text) => {
-                let entry = Encoded::of_bytes(text);
+                let entry = EncodedEntry::of_bytes(text);
                 entry.write_to(&mut out[..entry.len()]);
                 entry.len()
             }
@@ -558,13 +558,13 @@ impl Builder {
 // ---- Encoding --------------------------------------------------------------------------------------------
 
 /// An entry in parts, so that a string is copied only once.
-struct Encoded<'a> {
+struct EncodedEntry<'a> {
     head: [u8; MAX_HEAD_LEN],
     head_len: usize,
     body: &'a [u8],
 }
 
-impl<'a> Encoded<'a> {
+impl<'a> EncodedEntry<'a> {
     #[inline(always)]
     fn of(element: Element<'a>) -> Self {
         match element {
@@ -577,7 +577,7 @@ impl<'a> Encoded<'a> {
     fn of_int(value: i64) -> Self {
         let mut head = [0; MAX_HEAD_LEN];
         let head_len = write_int(&mut head, value);
-        Encoded { head, head_len, body: &[] }
+        EncodedEntry { head, head_len, body: &[] }
     }
 
     #[inline(always)]
@@ -600,7 +600,7 @@ impl<'a> Encoded<'a> {
                 5
             }
         };
-        Encoded { head, head_len, body }
+        EncodedEntry { head, head_len, body }
     }
 
     fn encoded_len(&self) -> usize {
@@ -669,7 +669,7 @@ pub fn element_len(element: Element<'_>) -> usize {
     match element {
         Element::Int(value) => int_entry_len(value),
         Element::Bytes(text) if text.len() < 64 => text.len() + 2,
-        Element::Bytes(text) => Encoded::of_bytes(text).len(),
+        Element::Bytes(text) => EncodedEntry::of_bytes(text).len(),
     }
 }
 
@@ -691,7 +691,7 @@ pub const AMBIGUOUS_LEN_MIN: usize = 16_378;
 /// Returns whether server versions encode this element's backlen differently. They do if its encoding and data total
 /// 2^14 - 1, 2^21 - 1 or 2^28 - 1 bytes.
 pub fn is_ambiguous(element: Element<'_>) -> bool {
-    matches!(element, Element::Bytes(text) if is_ambiguous_len(Encoded::of_bytes(text).encoded_len()))
+    matches!(element, Element::Bytes(text) if is_ambiguous_len(EncodedEntry::of_bytes(text).encoded_len()))
 }
 
 fn is_ambiguous_len(encoded_len: usize) -> bool {

@@ -46,12 +46,12 @@ impl AofChecksum {
 }
 
 /// A writer that computes the checksum of what it has written.
-pub struct Checksummed<W> {
+pub struct ChecksumWriter<W> {
     pub inner: W,
     pub checksum: AofChecksum,
 }
 
-impl<W: Write> Write for Checksummed<W> {
+impl<W: Write> Write for ChecksumWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.inner.write(bytes)?;
         self.checksum = self.checksum.after(&bytes[..written]);

@@ -19,7 +19,7 @@ mod plan;
 mod reader;
 mod writer;
 
-pub use checksum::{AofChecksum, Checksummed};
+pub use checksum::{AofChecksum, ChecksumWriter};
 pub use manifest::{AofNames, FileInfo, FileKind, Manifest, ManifestError};
 pub use plan::{LoadPlan, PlanError, PlannedFile, plan};
 pub use reader::{AofError, AofReader, Command, Record};

@@ -13,7 +13,7 @@
 use std::fmt;
 use std::io::{self, Write};
 
-use super::checksum::{AofChecksum, Checksummed};
+use super::checksum::{AofChecksum, ChecksumWriter};
 use super::manifest::{AofNames, Manifest};
 use crate::storage::{Storage, StorageFile};
 
@@ -371,7 +371,7 @@ impl<S: Storage> AofWriter<S> {
 
 /// Reads the files of a manifest, and returns their checksum.
 fn checksum_of(storage: &impl Storage, names: &AofNames, manifest: &Manifest) -> io::Result<AofChecksum> {
-    let mut sink = Checksummed { inner: io::sink(), checksum: AofChecksum::default() };
+    let mut sink = ChecksumWriter { inner: io::sink(), checksum: AofChecksum::default() };
     for (index, info) in manifest.base.iter().chain(&manifest.incrs).enumerate() {
         if index > 0 {
             sink.checksum = sink.checksum.with_next_file();

@@ -19,7 +19,7 @@ const MIN_RDB_BYTES: usize = 8;
 
 /// What `redis-check-aof` was asked to do.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum AofMode {
+pub enum AofCheckAction {
     Check,
     /// Truncate the last file after its last valid command. The user must confirm this.
     Fix,
@@ -37,10 +37,10 @@ pub fn check_aof_command(
 ) -> io::Result<i32> {
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let (mode, path) = match words[..] {
-        [path] => (AofMode::Check, path),
-        ["--fix", path] => (AofMode::Fix, path),
+        [path] => (AofCheckAction::Check, path),
+        ["--fix", path] => (AofCheckAction::Fix, path),
         ["--truncate-to-timestamp", at_s, path] => match at_s.parse() {
-            Ok(at_s) => (AofMode::TruncateToTimestamp(at_s), path),
+            Ok(at_s) => (AofCheckAction::TruncateToTimestamp(at_s), path),
             Err(_) => {
                 writeln!(out, "Invalid timestamp, aborting...")?;
                 return Ok(EXIT_FAILURE);
@@ -60,16 +60,16 @@ pub fn check_aof_command(
 /// Checks the AOF at `path`, and returns the exit code. If `path` is a manifest, checks the base and INCR files that it
 /// lists. Any other file is checked on its own, whichever version wrote it, and may have an RDB preamble.
 ///
-/// Depending on `mode`, the last file may also be truncated. [`AofMode::Fix`] first reads the user's confirmation from
+/// Depending on `mode`, the last file may also be truncated. [`AofCheckAction::Fix`] first reads the user's confirmation from
 /// `input`.
 pub fn check_aof(
     path: &str,
-    mode: AofMode,
+    mode: AofCheckAction,
     now_ms: i64,
     input: &mut dyn BufRead,
     out: &mut dyn Write,
 ) -> io::Result<i32> {
-    let mut check = Check { mode, now_ms, input, out, line: 1 };
+    let mut check = AofChecker { mode, now_ms, input, out, line: 1 };
     match check.run(path) {
         Ok(()) => Ok(EXIT_OK),
         Err(CheckError::Failed) => Ok(EXIT_FAILURE),
@@ -91,7 +91,7 @@ impl From<io::Error> for CheckError {
 }
 
 /// The result for a file that passed the check or was truncated successfully.
-enum Outcome {
+enum FileOutcome {
     Valid,
     Empty,
     Truncated,
@@ -99,8 +99,8 @@ enum Outcome {
 }
 
 /// The state of one `redis-check-aof` run.
-struct Check<'a> {
-    mode: AofMode,
+struct AofChecker<'a> {
+    mode: AofCheckAction,
     now_ms: i64,
     input: &'a mut dyn BufRead,
     out: &'a mut dyn Write,
@@ -110,7 +110,7 @@ struct Check<'a> {
 
 // ---- Files -----------------------------------------------------------------------------------------------
 
-impl Check<'_> {
+impl AofChecker<'_> {
     fn run(&mut self, path: &str) -> Result<(), CheckError> {
         let file = Path::new(path);
         if self.check_start(file, is_manifest)? {
@@ -167,12 +167,12 @@ impl Check<'_> {
         Ok(())
     }
 
-    fn conclude(&mut self, outcome: Outcome, name: &str, what: &str) -> Result<(), CheckError> {
+    fn conclude(&mut self, outcome: FileOutcome, name: &str, what: &str) -> Result<(), CheckError> {
         match outcome {
-            Outcome::Valid => writeln!(self.out, "{what} {name} is valid")?,
-            Outcome::Empty => writeln!(self.out, "{what} {name} is empty")?,
-            Outcome::Truncated => writeln!(self.out, "Successfully truncated AOF {name}")?,
-            Outcome::TruncatedToTimestamp => {
+            FileOutcome::Valid => writeln!(self.out, "{what} {name} is valid")?,
+            FileOutcome::Empty => writeln!(self.out, "{what} {name} is empty")?,
+            FileOutcome::Truncated => writeln!(self.out, "Successfully truncated AOF {name}")?,
+            FileOutcome::TruncatedToTimestamp => {
                 let at_s = self.timestamp().unwrap_or(0);
                 writeln!(self.out, "Successfully truncated AOF {name} to timestamp {at_s}")?;
             }
@@ -182,7 +182,7 @@ impl Check<'_> {
 
     fn timestamp(&self) -> Option<i64> {
         match self.mode {
-            AofMode::TruncateToTimestamp(at_s) if at_s != 0 => Some(at_s),
+            AofCheckAction::TruncateToTimestamp(at_s) if at_s != 0 => Some(at_s),
             _ => None,
         }
     }
@@ -193,18 +193,19 @@ impl Check<'_> {
         path: &Path,
         is_last: bool,
         preamble: bool,
-    ) -> Result<Outcome, CheckError> {
-        let mut file = match OpenOptions::new().read(true).write(self.mode != AofMode::Check).open(path) {
-            Ok(file) => file,
-            Err(error) => {
-                let (path, error) = (path.display(), error_text(&error));
-                writeln!(self.out, "Cannot open file {path}: {error}, aborting...")?;
-                return Err(CheckError::Failed);
-            }
-        };
+    ) -> Result<FileOutcome, CheckError> {
+        let mut file =
+            match OpenOptions::new().read(true).write(self.mode != AofCheckAction::Check).open(path) {
+                Ok(file) => file,
+                Err(error) => {
+                    let (path, error) = (path.display(), error_text(&error));
+                    writeln!(self.out, "Cannot open file {path}: {error}, aborting...")?;
+                    return Err(CheckError::Failed);
+                }
+            };
         let size = file.metadata()?.len();
         if size == 0 {
-            return Ok(Outcome::Empty);
+            return Ok(FileOutcome::Empty);
         }
         let start = if preamble { self.preamble(path, &file)? } else { 0 };
         file.seek(SeekFrom::Start(start))?;
@@ -222,7 +223,7 @@ impl Check<'_> {
                 Err(CheckError::Failed)
             }
             ScanResult::End { valid_up_to, .. }
-                if self.mode == AofMode::Check
+                if self.mode == AofCheckAction::Check
                     && valid_up_to < size
                     && scanner.offset == size
                     && grows_beyond(&file, size) =>
@@ -267,7 +268,7 @@ impl Check<'_> {
         offset: u64,
         at_s: &str,
         is_last: bool,
-    ) -> Result<Outcome, CheckError> {
+    ) -> Result<FileOutcome, CheckError> {
         let path = path.display();
         if offset == 0 {
             writeln!(self.out, "AOF {path} has nothing before timestamp {at_s}, aborting...")?;
@@ -286,10 +287,10 @@ impl Check<'_> {
             writeln!(self.out, "Failed to truncate AOF {path} to timestamp {at_s}")?;
             return Err(CheckError::Failed);
         }
-        Ok(Outcome::TruncatedToTimestamp)
+        Ok(FileOutcome::TruncatedToTimestamp)
     }
 
-    /// Prints the result for one file, and truncates the file if the mode is [`AofMode::Fix`].
+    /// Prints the result for one file, and truncates the file if the mode is [`AofCheckAction::Fix`].
     fn finish_file(
         &mut self,
         file: &File,
@@ -297,11 +298,11 @@ impl Check<'_> {
         size: u64,
         valid_up_to: u64,
         is_last: bool,
-    ) -> Result<Outcome, CheckError> {
+    ) -> Result<FileOutcome, CheckError> {
         let invalid = size.saturating_sub(valid_up_to);
         if let (0, Some(at_s)) = (invalid, self.timestamp()) {
             writeln!(self.out, "Truncate nothing in AOF {name} to timestamp {at_s}")?;
-            return Ok(Outcome::Valid);
+            return Ok(FileOutcome::Valid);
         }
         writeln!(
             self.out,
@@ -310,9 +311,9 @@ impl Check<'_> {
             self.line
         )?;
         if invalid == 0 {
-            return Ok(Outcome::Valid);
+            return Ok(FileOutcome::Valid);
         }
-        if self.mode != AofMode::Fix {
+        if self.mode != AofCheckAction::Fix {
             writeln!(self.out, "AOF {name} is not valid. --fix truncates it at the first error.")?;
             return Err(CheckError::Failed);
         }
@@ -327,7 +328,7 @@ impl Check<'_> {
             writeln!(self.out, "Failed to truncate AOF {name}")?;
             return Err(CheckError::Failed);
         }
-        Ok(Outcome::Truncated)
+        Ok(FileOutcome::Truncated)
     }
 
     /// Asks the user whether to continue. Returns an error if not.

@@ -5,8 +5,8 @@ mod destinations;
 mod mapped;
 mod rdb;
 
-pub use aof::{AofMode, check_aof, check_aof_command, is_manifest_file};
-pub use rdb::{RdbMode, check_rdb, check_rdb_command};
+pub use aof::{AofCheckAction, check_aof, check_aof_command, is_manifest_file};
+pub use rdb::{RdbCheckScope, check_rdb, check_rdb_command};
 
 /// The file is valid, or was repaired.
 pub const EXIT_OK: i32 = 0;

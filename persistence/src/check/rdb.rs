@@ -13,7 +13,7 @@ use crate::rdb::format::kind;
 use crate::rdb::{Checksum, Event, RdbError, ReadOptions, ReadPhase, Reader};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RdbMode {
+pub enum RdbCheckScope {
     /// `redis-check-rdb`: checks only that the file is valid.
     Validity,
     /// `balas check-rdb`: also reports which servers can load the file, and fails if Balas cannot. Accepts gzipped
@@ -25,7 +25,7 @@ pub enum RdbMode {
 pub fn check_rdb_command(
     program: &str,
     arguments: &[String],
-    mode: RdbMode,
+    mode: RdbCheckScope,
     version: &str,
     now_ms: i64,
     out: &mut dyn Write,
@@ -46,7 +46,7 @@ pub fn check_rdb_command(
 
 /// Checks a file and prints the result. Returns the exit code. `now_ms` is the current time in milliseconds since the
 /// Unix epoch, for the number of expired keys.
-pub fn check_rdb(path: &Path, mode: RdbMode, now_ms: i64, out: &mut dyn Write) -> io::Result<i32> {
+pub fn check_rdb(path: &Path, mode: RdbCheckScope, now_ms: i64, out: &mut dyn Write) -> io::Result<i32> {
     writeln!(out, "[offset 0] Checking RDB file {}", path.display())?;
     let Ok(file) = File::open(path) else { return Ok(EXIT_FAILURE) };
     let map = mapped::map(&file);
@@ -57,7 +57,7 @@ pub fn check_rdb(path: &Path, mode: RdbMode, now_ms: i64, out: &mut dyn Write) -
     let mut head = Vec::new();
     // Ignore a read error here. The checker below will run into it again and report it.
     let _ = input.by_ref().take(gzip::MAGIC.len() as u64).read_to_end(&mut head);
-    let is_gzipped = mode == RdbMode::Destinations && head == gzip::MAGIC;
+    let is_gzipped = mode == RdbCheckScope::Destinations && head == gzip::MAGIC;
     let input = io::Cursor::new(head).chain(input);
     let mut check = if is_gzipped {
         writeln!(
@@ -69,7 +69,7 @@ pub fn check_rdb(path: &Path, mode: RdbMode, now_ms: i64, out: &mut dyn Write) -
         RdbChecker::new(input, now_ms, out)
     };
     match check.run()? {
-        Verdict::Valid if mode == RdbMode::Validity => return Ok(EXIT_OK),
+        Verdict::Valid if mode == RdbCheckScope::Validity => return Ok(EXIT_OK),
         Verdict::Valid => {
             let (dialect, producer) = (check.reader.dialect(), check.reader.producer());
             check.obstacles.has_enterprise_opcode = check.reader.has_enterprise_opcode;

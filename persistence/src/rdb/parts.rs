@@ -12,7 +12,7 @@ use super::input::Input;
 use super::raw::RawEncoding;
 use super::supplement::SUPPLEMENT;
 use super::types::hash::Templates;
-use super::walk::{Layout, ValueWalker};
+use super::walk::{ValueLayout, ValueWalker};
 use keyspace::Type;
 use keyspace::types::Limits;
 
@@ -45,7 +45,7 @@ impl<'p> Payload<'p> {
         let (body, dialect) = check_footer(payload).ok_or(BAD_FOOTER)?;
         let form = RawEncoding::of_head(body, dialect)?;
         let (mut value, mut supplement) = (&body[1..], &[][..]);
-        if matches!(Layout::of(form.form.kind, dialect), Some(Layout::Stream)) {
+        if matches!(ValueLayout::of(form.form.kind, dialect), Some(ValueLayout::Stream)) {
             let mut input = Input::with_buffer(value, value.len());
             ValueWalker::new(&mut input, &mut Vec::new(), 0).value(form.form.kind, dialect)?;
             (value, supplement) = value.split_at(input.offset() as usize);
@@ -164,7 +164,8 @@ impl RawEncoding {
             return input.string_in_pieces(|piece| take(Part::Text(piece)));
         }
         // In the oldest stream encoding, groups cannot be decoded without the entries.
-        if kind == kind::STREAM_LISTPACKS || Layout::of(kind, self.dialect).and_then(Layout::items).is_none()
+        if kind == kind::STREAM_LISTPACKS
+            || ValueLayout::of(kind, self.dialect).and_then(ValueLayout::items).is_none()
         {
             if let Some(value) = self.decode_from(&mut input)? {
                 take(Part::Whole(value));

@@ -19,7 +19,7 @@ use super::input::Input;
 use super::supplement::{self, SUPPLEMENT};
 use super::types::hash::{FIELD_EXPIRY, Templates};
 use super::types::set::MEMBER_EXPIRY;
-use super::walk::{Layout, ValueWalker};
+use super::walk::{ValueLayout, ValueWalker};
 use crate::crc64::crc64;
 
 /// Large collections are split into parts of about this size.
@@ -195,7 +195,8 @@ impl RawEncoding {
         input: &mut Input<&mut dyn Read>,
         take: &mut dyn FnMut(Value) -> Result<(), E>,
     ) -> Result<(), E> {
-        let Some((fields, item)) = Layout::of(self.form.kind, self.dialect).and_then(Layout::items) else {
+        let Some((fields, item)) = ValueLayout::of(self.form.kind, self.dialect).and_then(ValueLayout::items)
+        else {
             return Err(input.corrupt("The value has no parts").into());
         };
         let (mut head, mut items) = (Vec::new(), Vec::new());

@@ -14,7 +14,7 @@ use super::input::Input;
 use super::raw::{Footprint, PART_BYTES, RawEncoding};
 use super::reader::{AccessInfo, Attributes, Event, ReadOptions, Reader, RecordStart};
 use super::types::hash::TEMPLATE_KINDS;
-use super::walk::{Field, Layout, ValueWalker};
+use super::walk::{Field, ValueLayout, ValueWalker};
 
 /// Values larger than this are not buffered, provided that they can be reread from the file.
 const SMALL_BYTES_MAX: u64 = 1 << 20;
@@ -28,10 +28,10 @@ pub struct Scanner<'r> {
     pass: ScanMode<'r>,
     value: Vec<u8>,
     /// The result of [`ScanMode::Checking`] for the current value, if it is large and could be decoded in little memory.
-    checked: Option<Checked>,
+    checked: Option<CheckResult>,
 }
 
-type Checked = Result<Option<Footprint>, RdbError>;
+type CheckResult = Result<Option<Footprint>, RdbError>;
 
 /// What a scanner does with large values.
 #[derive(Clone, Copy)]
@@ -69,7 +69,7 @@ pub struct RawKey<'s> {
     pub bytes: u64,
     /// Empty if the value has no [supplement](super::supplement).
     pub supplement: Vec<u8>,
-    checked: Option<&'s Checked>,
+    checked: Option<&'s CheckResult>,
 }
 
 impl RawKey<'_> {
@@ -157,7 +157,7 @@ impl<'r> Scanner<'r> {
         } else {
             // In the oldest stream encoding, groups cannot be decoded without the entries.
             let has_parts = !self.reader.is_compressed() && kind != kind::STREAM_LISTPACKS;
-            match Layout::of(kind, dialect).and_then(Layout::items).filter(|_| has_parts) {
+            match ValueLayout::of(kind, dialect).and_then(ValueLayout::items).filter(|_| has_parts) {
                 Some((head, item)) => self.walk_items(form, head, item, &supplement)?,
                 None => self.walk_whole(&mut form, &supplement)?,
             }
@@ -227,7 +227,7 @@ impl<'r> Scanner<'r> {
             has_small_items &= walk.is_copied();
         }
         let (items_end, tail_at) = (self.value.len(), self.reader.input.offset());
-        let is_stream = matches!(Layout::of(form.form.kind, form.dialect), Some(Layout::Stream));
+        let is_stream = matches!(ValueLayout::of(form.form.kind, form.dialect), Some(ValueLayout::Stream));
         if is_stream {
             let mut walk = ValueWalker::new(&mut self.reader.input, &mut self.value, ITEM_BYTES_MAX);
             walk.stream_tail(form.form.kind)?;

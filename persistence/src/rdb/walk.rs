@@ -20,7 +20,7 @@ pub(super) enum Field {
 
 /// The structure of an encoded value.
 #[derive(Clone, Copy)]
-pub(super) enum Layout {
+pub(super) enum ValueLayout {
     Fields(&'static [Field]),
     /// `head`, a count, and that many items. Any consecutive run of items forms a valid value of the same type.
     Items {
@@ -37,12 +37,12 @@ const TIME: Field = Field::Bytes(8);
 const RAW_STREAM_ID: Field = Field::Bytes(16);
 const STREAM_NODE: &[Field] = &[Field::String; 2];
 
-impl Layout {
+impl ValueLayout {
     /// Returns the header fields and the per-item fields, if the value can be read in parts.
     pub(super) fn items(self) -> Option<(&'static [Field], &'static [Field])> {
         match self {
-            Layout::Items { head, item } => Some((head, item)),
-            Layout::Stream => Some((&[], STREAM_NODE)),
+            ValueLayout::Items { head, item } => Some((head, item)),
+            ValueLayout::Stream => Some((&[], STREAM_NODE)),
             _ => None,
         }
     }
@@ -50,9 +50,9 @@ impl Layout {
     /// Returns the layout of an RDB type, or `None` for `MODULE_PRE_GA`, whose end cannot be determined.
     ///
     /// Requires: `kind` is a value type in `dialect`, other than a template hash.
-    pub(super) fn of(kind: u8, dialect: Dialect) -> Option<Layout> {
+    pub(super) fn of(kind: u8, dialect: Dialect) -> Option<ValueLayout> {
         use Field::{Bytes, Len, String, TextDouble};
-        let items = |item| Layout::Items { head: &[], item };
+        let items = |item| ValueLayout::Items { head: &[], item };
         Some(match kind {
             kind::LIST | kind::SET | kind::LIST_QUICKLIST => items(&[String]),
             kind::LIST_QUICKLIST_2 => items(&[Len, String]),
@@ -60,22 +60,22 @@ impl Layout {
             kind::ZSET_2 => items(&[String, Bytes(8)]),
             kind::HASH => items(&[String, String]),
             kind::HASH_2 if dialect.reads(Dialect::Valkey9) => items(&[String, String, TIME]),
-            kind::PATH_HASH if dialect == Dialect::Valkey92 => Layout::PathHash,
+            kind::PATH_HASH if dialect == Dialect::Valkey92 => ValueLayout::PathHash,
             kind::HASH_METADATA_PRE_GA => items(&[Len, String, String]),
-            kind::HASH_METADATA => Layout::Items { head: &[TIME], item: &[Len, String, String] },
-            kind::SET_METADATA => Layout::Items { head: &[TIME], item: &[Len, String] },
-            kind::HASH_LISTPACK_EX | kind::SET_LISTPACK_EX => Layout::Fields(&[TIME, String]),
-            kind::BITMAP => Layout::Fields(&[Len, String]),
-            kind::GCRA => Layout::Fields(&[Len]),
+            kind::HASH_METADATA => ValueLayout::Items { head: &[TIME], item: &[Len, String, String] },
+            kind::SET_METADATA => ValueLayout::Items { head: &[TIME], item: &[Len, String] },
+            kind::HASH_LISTPACK_EX | kind::SET_LISTPACK_EX => ValueLayout::Fields(&[TIME, String]),
+            kind::BITMAP => ValueLayout::Fields(&[Len, String]),
+            kind::GCRA => ValueLayout::Fields(&[Len]),
             kind::STREAM_LISTPACKS
             | kind::STREAM_LISTPACKS_2
             | kind::STREAM_LISTPACKS_3
             | kind::STREAM_LISTPACKS_4
-            | kind::STREAM_LISTPACKS_5 => Layout::Stream,
-            kind::MODULE_2 => Layout::Module,
-            kind::ARRAY => Layout::Array,
+            | kind::STREAM_LISTPACKS_5 => ValueLayout::Stream,
+            kind::MODULE_2 => ValueLayout::Module,
+            kind::ARRAY => ValueLayout::Array,
             kind::MODULE_PRE_GA => return None,
-            _ => Layout::Fields(&[String]),
+            _ => ValueLayout::Fields(&[String]),
         })
     }
 }
@@ -101,13 +101,13 @@ impl<'w, R: Read> ValueWalker<'w, R> {
     }
 
     pub(super) fn value(&mut self, kind: u8, dialect: Dialect) -> Result<(), RdbError> {
-        match Layout::of(kind, dialect) {
-            Some(Layout::Fields(fields)) => self.fields(fields),
-            Some(Layout::Items { head, item }) => self.fields(head).and_then(|()| self.items(item)),
-            Some(Layout::Stream) => self.items(STREAM_NODE).and_then(|()| self.stream_tail(kind)),
-            Some(Layout::Module) => self.module(),
-            Some(Layout::Array) => self.array(),
-            Some(Layout::PathHash) => (0..self.len()?)
+        match ValueLayout::of(kind, dialect) {
+            Some(ValueLayout::Fields(fields)) => self.fields(fields),
+            Some(ValueLayout::Items { head, item }) => self.fields(head).and_then(|()| self.items(item)),
+            Some(ValueLayout::Stream) => self.items(STREAM_NODE).and_then(|()| self.stream_tail(kind)),
+            Some(ValueLayout::Module) => self.module(),
+            Some(ValueLayout::Array) => self.array(),
+            Some(ValueLayout::PathHash) => (0..self.len()?)
                 .try_for_each(|_| self.string().and_then(|()| self.items(&[Field::String; 2]))),
             None => {
                 let what = Unsupported::ModulePreRelease;

@@ -12,16 +12,20 @@ use std::ops::RangeInclusive;
 const DAY_SECONDS: i64 = 86_400;
 const MATCHED_TERMS_MAX: usize = 100;
 
-type Outcome = Result<Value, Error>;
+type FunctionResult = Result<Value, Error>;
 
 #[derive(Debug)]
 pub(super) struct Function {
     name: &'static str,
     pub arity: RangeInclusive<usize>,
-    body: fn(&Call<'_>) -> Outcome,
+    body: fn(&Call<'_>) -> FunctionResult,
 }
 
-const fn row(name: &'static str, arity: RangeInclusive<usize>, body: fn(&Call<'_>) -> Outcome) -> Function {
+const fn row(
+    name: &'static str,
+    arity: RangeInclusive<usize>,
+    body: fn(&Call<'_>) -> FunctionResult,
+) -> Function {
     Function { name, arity, body }
 }
 
@@ -67,7 +71,7 @@ impl Function {
     }
 
     /// Requires: the number of values is within `arity`.
-    pub(super) fn call(&self, values: &[Cow<'_, Value>]) -> Outcome {
+    pub(super) fn call(&self, values: &[Cow<'_, Value>]) -> FunctionResult {
         debug_assert!(self.arity.contains(&values.len()));
         (self.body)(&Call { name: self.name, values })
     }
@@ -91,27 +95,27 @@ impl Call<'_> {
         self.values[at].number().map(|number| number as i64).ok_or(Error::ArgumentType(at, self.name))
     }
 
-    fn of_number(&self, convert: fn(f64) -> f64) -> Outcome {
+    fn of_number(&self, convert: fn(f64) -> f64) -> FunctionResult {
         Ok(Value::Number(self.values[0].number().map_or(f64::NAN, convert)))
     }
 
-    fn of_text(&self, convert: fn(&[u8]) -> Vec<u8>) -> Outcome {
+    fn of_text(&self, convert: fn(&[u8]) -> Vec<u8>) -> FunctionResult {
         Ok(self.values[0].text().map(convert).map_or(Value::Null, Value::Text))
     }
 
-    fn of_date(&self, convert: fn(DateTime<Utc>) -> i64) -> Outcome {
+    fn of_date(&self, convert: fn(DateTime<Utc>) -> i64) -> FunctionResult {
         let date = self.values[0].number().filter(|&seconds| seconds >= 0.0).and_then(dates::date);
         Ok(date.map_or(Value::Null, |date| Value::Number(convert(date) as f64)))
     }
 }
 
-fn contains(call: &Call<'_>) -> Outcome {
+fn contains(call: &Call<'_>) -> FunctionResult {
     Ok(Value::Number(memchr::memmem::find_iter(call.text(0)?, call.text(1)?).count() as f64))
 }
 
 /// `substr(text, offset, count)`. A negative offset counts from the end. A negative count omits that many trailing
 /// bytes.
-fn substr(call: &Call<'_>) -> Outcome {
+fn substr(call: &Call<'_>) -> FunctionResult {
     let text = call.text(0)?;
     let offset = call.integer(1)?;
     let count = call.integer(2)?;
@@ -120,7 +124,7 @@ fn substr(call: &Call<'_>) -> Outcome {
     Ok(Value::Text(rest[..place(count, rest).unwrap_or(0).min(rest.len())].to_vec()))
 }
 
-fn format(call: &Call<'_>) -> Outcome {
+fn format(call: &Call<'_>) -> FunctionResult {
     let mut format = call.text(0)?.iter();
     let mut values = call.values[1..].iter();
     let mut text = Vec::new();
@@ -138,7 +142,7 @@ fn format(call: &Call<'_>) -> Outcome {
     Ok(Value::Text(text))
 }
 
-fn split(call: &Call<'_>) -> Outcome {
+fn split(call: &Call<'_>) -> FunctionResult {
     let set_of = |bytes: &[u8]| {
         let mut set = [false; 256];
         bytes.iter().for_each(|&byte| set[usize::from(byte)] = true);
@@ -154,7 +158,7 @@ fn split(call: &Call<'_>) -> Outcome {
     if pieces.next().is_some() { Err(TOO_LARGE) } else { Ok(Value::List(list)) }
 }
 
-fn matched_terms(call: &Call<'_>) -> Outcome {
+fn matched_terms(call: &Call<'_>) -> FunctionResult {
     let most = call.values.get(1).and_then(|most| most.number()).filter(|&most| most >= 1.0);
     let most = most.map_or(MATCHED_TERMS_MAX, |most| MATCHED_TERMS_MAX.min(most as usize));
     Ok(match call.values[0].items() {
@@ -163,13 +167,13 @@ fn matched_terms(call: &Call<'_>) -> Outcome {
     })
 }
 
-fn timefmt(call: &Call<'_>) -> Outcome {
+fn timefmt(call: &Call<'_>) -> FunctionResult {
     let format = call.text_or(1, dates::DEFAULT_FORMAT)?;
     let text = call.values[0].number().and_then(|seconds| dates::format(seconds, format));
     Ok(text.map_or(Value::Null, Value::Text))
 }
 
-fn parsetime(call: &Call<'_>) -> Outcome {
+fn parsetime(call: &Call<'_>) -> FunctionResult {
     Ok(dates::parse(call.text(0)?, call.text(1)?).map_or(Value::Null, Value::Number))
 }
 

@@ -39,7 +39,7 @@ pub(super) enum Value {
     Vectors(Vec<Vector>),
 }
 
-pub(super) struct Content {
+pub(super) struct AnalyzedValues {
     /// One value per field, in schema order.
     pub values: Vec<Value>,
     pub score: f64,
@@ -51,7 +51,7 @@ pub struct Analysis {
     /// The document's existing ID, or the ID that it will be assigned.
     pub(super) doc: DocId,
     /// `None` if the definition's FILTER rejects the document.
-    pub(super) content: Result<Option<Content>, DocumentError>,
+    pub(super) content: Result<Option<AnalyzedValues>, DocumentError>,
 }
 
 impl Index {
@@ -66,7 +66,7 @@ impl Index {
         let content = document.properties(&self.definition, key).map(|properties| {
             let analyzer = Analyzer { index: self, doc, language: properties.language, fields };
             let raws = document.into_values(&self.definition)?.into_iter().enumerate();
-            Ok(Content {
+            Ok(AnalyzedValues {
                 values: raws.map(|(place, raw)| analyzer.value(place, raw)).collect::<Result<_, _>>()?,
                 score: properties.score,
                 payload: properties.payload.as_deref().map(SmallBytes::new),

@@ -93,12 +93,12 @@ impl<'a> Batch<'a> {
 
 /// The index and deadline with which a plan is evaluated.
 #[derive(Clone, Copy)]
-pub(super) struct Context<'a> {
+pub(super) struct SearchContext<'a> {
     pub index: &'a Index,
     pub deadline: &'a Deadline<'a>,
 }
 
-impl Context<'_> {
+impl SearchContext<'_> {
     pub(super) fn union(&self) -> DocSetBuilder {
         DocSetBuilder::new(self.index.records.slab.end())
     }

@@ -1,14 +1,14 @@
 //! The index of one field.
 
 use super::analysis::Value;
-use super::records::Records;
+use super::records::DocTable;
 use super::summaries::TextSummaries;
 use crate::definition::{Field, FieldKind};
 use crate::doc_set::DocSet;
 use crate::hits::SortValue;
 use crate::inverted::{InvertedIndex, leading_bytes};
 use crate::postings::DocId;
-use crate::shared::{Shared, SmallBytes};
+use crate::shared::{CowArc, SmallBytes};
 use crate::slab::Slab;
 use crate::sorted::{KeyedId, SortedList};
 use crate::vector::{Vector, VectorId, Vectors};
@@ -18,13 +18,13 @@ use std::sync::Arc;
 
 /// Any number of values for each document. Most have one.
 #[derive(Clone, Default)]
-pub(super) struct Values<T> {
+pub(super) struct DocValues<T> {
     single: Slab<T>,
     several: Slab<Arc<[T]>>,
     heap_bytes: usize,
 }
 
-impl<T: Copy + Default> Values<T> {
+impl<T: Copy + Default> DocValues<T> {
     #[inline]
     pub(super) fn of(&self, doc: DocId) -> &[T] {
         let several = || self.several.get(doc).map_or(&[][..], |values| values);
@@ -61,15 +61,15 @@ pub(super) struct Column {
     sort_texts: Slab<SmallBytes>,
     sort_text_bytes: usize,
     /// NUMERIC values, or GEO coordinates encoded as GEOADD scores.
-    pub numbers: Values<f64>,
+    pub numbers: DocValues<f64>,
     /// The rounding error of a document's first number, if it is a large integer. Only aggregations use this.
     pub rests: Slab<i16>,
     /// The documents sorted by number (one entry per distinct number) or by sort text, then by insertion order.
     order: SortedList<KeyedId>,
     pub vectors: Option<Box<Vectors>>,
-    pub vector_ids: Values<VectorId>,
+    pub vector_ids: DocValues<VectorId>,
     /// The documents without the field, if it has INDEXMISSING.
-    pub missing: Option<Shared<DocSet>>,
+    pub missing: Option<CowArc<DocSet>>,
 }
 
 /// Maps a double to an integer that sorts the same way. 0.0 and -0.0 map to the same integer.
@@ -91,7 +91,7 @@ impl Column {
             FieldKind::Vector { space, hnsw } => Some(Box::new(Vectors::new(space, hnsw, seed))),
             _ => None,
         };
-        let missing = field.indexes_missing.then(|| Shared::new(DocSet::Bitmap(Vec::new())));
+        let missing = field.indexes_missing.then(|| CowArc::new(DocSet::Bitmap(Vec::new())));
         Column { vectors, missing, ..Column::default() }
     }
 
@@ -132,7 +132,7 @@ impl Column {
 
     /// Replaces a document's value. [`Value::Null`] removes the document. Requires: [`Column::has`] is false for this
     /// value.
-    pub(super) fn put(&mut self, doc: DocId, value: Value, records: &Records) {
+    pub(super) fn put(&mut self, doc: DocId, value: Value, records: &DocTable) {
         if let Some(missing) = &mut self.missing {
             missing.edit(DocSet::memory_bytes).set(doc, matches!(value, Value::Missing));
         }
@@ -167,7 +167,7 @@ impl Column {
             .map_or_else(|| distinct_keys(self.numbers.of(doc)), |text| vec![leading_bytes(text)])
     }
 
-    fn set_ordered(&mut self, id: DocId, numbers: &[f64], text: Option<SmallBytes>, records: &Records) {
+    fn set_ordered(&mut self, id: DocId, numbers: &[f64], text: Option<SmallBytes>, records: &DocTable) {
         let is_before = |texts: &Slab<SmallBytes>, other: KeyedId, key: u64| {
             let rest = |doc| (texts.get(doc).map(|text| &**text), records.slab[doc].sequence);
             other.key < key || other.key == key && rest(other.id) < rest(id)

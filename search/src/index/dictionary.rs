@@ -1,16 +1,16 @@
 //! Looks up words and tags in all segments of their fields.
 
-use super::batch::Context;
+use super::batch::SearchContext;
 use super::column::Column;
 use super::term::{FieldList, Term};
 use super::{Index, Visibility};
 use crate::deadline::Deadline;
 use crate::error::Error;
 use crate::inverted::{List, WordForm};
-use crate::query::{Dictionary, Pattern};
+use crate::query::{Pattern, TermSource};
 
 /// The fields in which a term is looked up.
-pub(super) struct Fields<'a>(Vec<Field<'a>>);
+pub(super) struct LookupFields<'a>(Vec<Field<'a>>);
 
 struct Field<'a> {
     column: &'a Column,
@@ -25,14 +25,14 @@ impl<'a> Field<'a> {
     }
 }
 
-impl<'a> Fields<'a> {
+impl<'a> LookupFields<'a> {
     /// With `is_scored`, includes every TEXT field, because a word's score also depends on fields outside the query.
-    pub(super) fn new(index: &'a Index, of: Dictionary, is_scored: bool) -> Result<Fields<'a>, Error> {
-        Ok(Fields(match of {
-            Dictionary::Tags(field) => {
+    pub(super) fn new(index: &'a Index, of: TermSource, is_scored: bool) -> Result<LookupFields<'a>, Error> {
+        Ok(LookupFields(match of {
+            TermSource::Tags(field) => {
                 vec![Field { column: index.column(field)?, number: None, weight: 1.0, is_queried: true }]
             }
-            Dictionary::Words(queried) => {
+            TermSource::Words(queried) => {
                 let all = index.text_fields().map(|text| Field {
                     column: text.column,
                     number: Some(text.number),
@@ -93,15 +93,15 @@ impl Index {
     /// Visits each word or tag with the number of visible documents that contain it. Counting stops at `most`.
     pub(crate) fn for_each_term(
         &self,
-        of: Dictionary,
+        of: TermSource,
         pattern: Option<&Pattern>,
         most: u64,
         is_visible: Visibility<'_>,
         deadline: &Deadline<'_>,
         visit: &mut dyn FnMut(&[u8], u64),
     ) -> Result<(), Error> {
-        Fields::new(self, of, false)?.expand(pattern, deadline, |text, mut term| {
-            let docs = term.find(&self.records.all, false, Context { index: self, deadline })?;
+        LookupFields::new(self, of, false)?.expand(pattern, deadline, |text, mut term| {
+            let docs = term.find(&self.records.all, false, SearchContext { index: self, deadline })?;
             let mut count = 0;
             for doc in docs.iter() {
                 deadline.spend(1)?;

@@ -1,7 +1,7 @@
 //! The weighted word count of each document. Scoring reads it for every match, so most lengths are stored in two bytes.
 
 use crate::postings::DocId;
-use crate::shared::Shared;
+use crate::shared::CowArc;
 use crate::slab::Slab;
 
 const PAGE_LEN: usize = 4096;
@@ -11,13 +11,13 @@ const UNIT: f64 = 0.5;
 const OTHER: u16 = u16::MAX;
 
 #[derive(Clone, Default)]
-pub(super) struct Lengths {
+pub(super) struct DocLengths {
     /// The encoded lengths. Each page omits its trailing zeros.
-    pages: Vec<Shared<Vec<u16>>>,
+    pages: Vec<CowArc<Vec<u16>>>,
     others: Slab<f64>,
 }
 
-impl Lengths {
+impl DocLengths {
     pub(super) fn memory_bytes(&self) -> usize {
         self.pages.iter().map(|page| page.capacity() * size_of::<u16>()).sum::<usize>()
             + self.others.memory_bytes()
@@ -41,7 +41,7 @@ impl Lengths {
         self.others.set(doc, (code == OTHER).then_some(length));
         let page = doc as usize / PAGE_LEN;
         let at = doc as usize % PAGE_LEN;
-        self.pages.resize_with(self.pages.len().max(page + 1), Shared::default);
+        self.pages.resize_with(self.pages.len().max(page + 1), CowArc::default);
         let codes = self.pages[page].edit_list();
         codes.resize(codes.len().max(at + 1), 0);
         codes[at] = code;

@@ -1,6 +1,6 @@
 //! A running search, and the documents that match it.
 
-use super::batch::Context;
+use super::batch::SearchContext;
 use super::plan::{MatchDetail, Plan};
 use super::planner::Planner;
 use super::ranges::Ranges;
@@ -16,7 +16,7 @@ use crate::vector::{Neighbor, Vectors};
 use std::borrow::Cow;
 
 pub(super) struct Search<'a> {
-    pub cx: Context<'a>,
+    pub cx: SearchContext<'a>,
     pub request: &'a Request,
     pub plan: Plan<'a>,
     /// Whether to compute scores. If false, all scores are 0.
@@ -45,7 +45,7 @@ impl Index {
     }
 }
 
-fn within(range: &VectorRange, cx: Context<'_>) -> Result<Vec<Neighbor>, Error> {
+fn within(range: &VectorRange, cx: SearchContext<'_>) -> Result<Vec<Neighbor>, Error> {
     let mut neighbors =
         cx.index.vectors(&range.to)?.within(&range.to.vector, range.radius, range.epsilon, cx.deadline)?;
     neighbors.sort_unstable_by(|a, b| a.doc.cmp(&b.doc).then(a.distance.total_cmp(&b.distance)));
@@ -55,7 +55,7 @@ fn within(range: &VectorRange, cx: Context<'_>) -> Result<Vec<Neighbor>, Error> 
 
 impl<'a> Search<'a> {
     pub(super) fn new(
-        cx: Context<'a>,
+        cx: SearchContext<'a>,
         request: &'a Request,
         wants_scores: bool,
         is_visible: Visibility<'a>,

@@ -33,11 +33,11 @@ use crate::inverted::count_terms;
 use crate::postings::DocId;
 use crate::stats::Stats;
 use crate::vector::Vectors;
-use analysis::{Content, Value};
+use analysis::{AnalyzedValues, Value};
 use column::Column;
 use foldhash::quality::FixedState;
 use protocol::Slot;
-use records::Records;
+use records::DocTable;
 use std::sync::Arc;
 
 /// An optional filter that decides, by key name, whether the client may see a document.
@@ -49,7 +49,7 @@ pub struct Index {
     definition: Arc<Definition>,
     seed: u64,
     hasher: FixedState,
-    records: Records,
+    records: DocTable,
     /// One column per field, in schema order.
     columns: Vec<Arc<Column>>,
     /// The cumulative counters for additions and failures.
@@ -70,7 +70,7 @@ impl Index {
         Index {
             seed,
             hasher: FixedState::with_seed(seed),
-            records: Records::new(),
+            records: DocTable::new(),
             columns: definition.fields.iter().map(|field| Arc::new(Column::new(field, seed))).collect(),
             history: Stats::default(),
             released_bytes: 0,
@@ -100,7 +100,7 @@ impl Index {
             self.history.failures += 1;
             self.history.last_failure = Some((error.to_string().into_bytes(), key.to_vec()));
         }
-        let Ok(Some(Content { values, score, payload })) = content else { return self.remove(key) };
+        let Ok(Some(AnalyzedValues { values, score, payload })) = content else { return self.remove(key) };
         let length = self.weigh(|field| match values.get(field.place) {
             Some(Value::Strings { summary, .. }) => summary.words.into(),
             Some(Value::Unchanged) => field.column.summaries.get(doc).map_or(0, |known| known.words.into()),

@@ -3,7 +3,7 @@
 //! Each node searches *within* a set of candidates. An AND starts with its most selective child and passes the
 //! remaining documents to the next one, so a broad condition is cheap when combined with a narrow one.
 
-use super::batch::{Batch, Context};
+use super::batch::{Batch, SearchContext};
 use super::ranges::Ranges;
 use super::term::{Term, find_phrase};
 use crate::doc_set::DocSet;
@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::query::{Node, Proximity};
 use std::borrow::Cow;
 
-pub(super) enum Step<'a> {
+pub(super) enum PlanOp<'a> {
     All,
     And,
     /// An AND of consecutive terms.
@@ -39,7 +39,7 @@ pub(super) enum MatchDetail {
 }
 
 pub(super) struct Plan<'a> {
-    pub step: Step<'a>,
+    pub step: PlanOp<'a>,
     pub parts: Vec<Plan<'a>>,
     /// An upper bound on the number of matches.
     pub size: usize,
@@ -55,30 +55,32 @@ pub(super) struct Plan<'a> {
 }
 
 impl<'a> Plan<'a> {
-    pub(super) fn new(step: Step<'a>, parts: Vec<Plan<'a>>) -> Plan<'a> {
+    pub(super) fn new(step: PlanOp<'a>, parts: Vec<Plan<'a>>) -> Plan<'a> {
         let sizes = parts.iter().map(|part| part.size);
         let size = match &step {
-            Step::All | Step::Not | Step::Optional => usize::MAX,
-            Step::And | Step::Phrase | Step::Near(_) | Step::Weighted(_) => sizes.min().unwrap_or(usize::MAX),
-            Step::Or | Step::Expansions => sizes.fold(0, usize::saturating_add),
-            Step::Term(term) => term.queried().map(|own| own.list.len).sum(),
-            Step::Ranges(ranges) => ranges.size,
-            Step::Docs(docs) => docs.len(),
+            PlanOp::All | PlanOp::Not | PlanOp::Optional => usize::MAX,
+            PlanOp::And | PlanOp::Phrase | PlanOp::Near(_) | PlanOp::Weighted(_) => {
+                sizes.min().unwrap_or(usize::MAX)
+            }
+            PlanOp::Or | PlanOp::Expansions => sizes.fold(0, usize::saturating_add),
+            PlanOp::Term(term) => term.queried().map(|own| own.list.len).sum(),
+            PlanOp::Ranges(ranges) => ranges.size,
+            PlanOp::Docs(docs) => docs.len(),
         };
-        let own = if let Step::Term(term) = &step { term.lists.len() } else { 0 };
+        let own = if let PlanOp::Term(term) = &step { term.lists.len() } else { 0 };
         let lists = own + parts.iter().map(|part| part.lists).sum::<usize>();
         Plan { step, parts, size, lists, matches: None, condition: None, counts: None }
     }
 
-    pub(super) fn leaf(step: Step<'a>) -> Plan<'a> {
+    pub(super) fn leaf(step: PlanOp<'a>) -> Plan<'a> {
         Plan::new(step, Vec::new())
     }
 
     /// Returns the range conditions that every match must satisfy.
     pub(super) fn required_ranges(&self) -> Vec<&Ranges<'a>> {
         match &self.step {
-            Step::Ranges(ranges) => vec![ranges],
-            Step::And => self.parts.iter().flat_map(Plan::required_ranges).collect(),
+            PlanOp::Ranges(ranges) => vec![ranges],
+            PlanOp::And => self.parts.iter().flat_map(Plan::required_ranges).collect(),
             _ => Vec::new(),
         }
     }
@@ -86,9 +88,9 @@ impl<'a> Plan<'a> {
     /// Removes and returns the required range conditions that cover at least `size` values. A caller that examines few
     /// documents can test those conditions more cheaply itself.
     pub(super) fn take_ranges(&mut self, size: usize) -> Vec<Ranges<'a>> {
-        match std::mem::replace(&mut self.step, Step::And) {
-            Step::Ranges(ranges) if ranges.size >= size => return vec![ranges],
-            Step::And => return self.parts.iter_mut().flat_map(|part| part.take_ranges(size)).collect(),
+        match std::mem::replace(&mut self.step, PlanOp::And) {
+            PlanOp::Ranges(ranges) if ranges.size >= size => return vec![ranges],
+            PlanOp::And => return self.parts.iter_mut().flat_map(|part| part.take_ranges(size)).collect(),
             other => self.step = other,
         }
         Vec::new()
@@ -99,7 +101,7 @@ impl<'a> Plan<'a> {
         &mut self,
         within: &'w DocSet,
         detail: MatchDetail,
-        cx: Context<'_>,
+        cx: SearchContext<'_>,
     ) -> Result<Cow<'w, DocSet>, Error> {
         let docs = self.run_step(within, detail, cx)?;
         self.counts = self.counts.map(|_| (within.len(), docs.len()));
@@ -110,24 +112,24 @@ impl<'a> Plan<'a> {
         &mut self,
         within: &'w DocSet,
         detail: MatchDetail,
-        cx: Context<'_>,
+        cx: SearchContext<'_>,
     ) -> Result<Cow<'w, DocSet>, Error> {
         let docs = match &mut self.step {
-            Step::All => return Ok(Cow::Borrowed(within)),
-            Step::Weighted(_) => return self.parts[0].find(within, detail, cx),
-            Step::And => return self.find_all(within, detail, cx),
-            Step::Optional => {
+            PlanOp::All => return Ok(Cow::Borrowed(within)),
+            PlanOp::Weighted(_) => return self.parts[0].find(within, detail, cx),
+            PlanOp::And => return self.find_all(within, detail, cx),
+            PlanOp::Optional => {
                 if detail > MatchDetail::None {
                     self.find_any(within, detail, cx)?;
                 }
                 return Ok(Cow::Borrowed(within));
             }
-            Step::Phrase | Step::Near(_) => self.find_by_positions(within, detail, cx)?,
-            Step::Or | Step::Expansions => self.find_any(within, detail, cx)?,
-            Step::Not => within.clone().difference(&*self.parts[0].find(within, MatchDetail::None, cx)?),
-            Step::Term(term) => term.find(within, detail == MatchDetail::Scores, cx)?,
-            Step::Ranges(ranges) => ranges.find(within, cx)?,
-            Step::Docs(docs) => DocSet::clone(docs).intersection(within),
+            PlanOp::Phrase | PlanOp::Near(_) => self.find_by_positions(within, detail, cx)?,
+            PlanOp::Or | PlanOp::Expansions => self.find_any(within, detail, cx)?,
+            PlanOp::Not => within.clone().difference(&*self.parts[0].find(within, MatchDetail::None, cx)?),
+            PlanOp::Term(term) => term.find(within, detail == MatchDetail::Scores, cx)?,
+            PlanOp::Ranges(ranges) => ranges.find(within, cx)?,
+            PlanOp::Docs(docs) => DocSet::clone(docs).intersection(within),
         };
         cx.deadline.spend(1 + docs.work())?;
         Ok(Cow::Owned(docs))
@@ -137,7 +139,7 @@ impl<'a> Plan<'a> {
         &mut self,
         within: &'w DocSet,
         detail: MatchDetail,
-        cx: Context<'_>,
+        cx: SearchContext<'_>,
     ) -> Result<Cow<'w, DocSet>, Error> {
         let mut parts = Vec::from_iter(&mut self.parts);
         parts.sort_by_key(|part| part.size);
@@ -152,7 +154,12 @@ impl<'a> Plan<'a> {
         Ok(docs)
     }
 
-    fn find_any(&mut self, within: &DocSet, detail: MatchDetail, cx: Context<'_>) -> Result<DocSet, Error> {
+    fn find_any(
+        &mut self,
+        within: &DocSet,
+        detail: MatchDetail,
+        cx: SearchContext<'_>,
+    ) -> Result<DocSet, Error> {
         let mut union = cx.union();
         for part in &mut self.parts {
             let docs = part.find(within, detail, cx)?;
@@ -167,9 +174,9 @@ impl<'a> Plan<'a> {
 
     fn is_narrower_than_its_lists(&self) -> bool {
         match &self.step {
-            Step::And | Step::Phrase | Step::Near(_) => true,
-            Step::Weighted(_) => self.parts[0].is_narrower_than_its_lists(),
-            Step::Term(term) => term.is_restricted(),
+            PlanOp::And | PlanOp::Phrase | PlanOp::Near(_) => true,
+            PlanOp::Weighted(_) => self.parts[0].is_narrower_than_its_lists(),
+            PlanOp::Term(term) => term.is_restricted(),
             _ => false,
         }
     }
@@ -178,18 +185,18 @@ impl<'a> Plan<'a> {
         &mut self,
         within: &DocSet,
         detail: MatchDetail,
-        cx: Context<'_>,
+        cx: SearchContext<'_>,
     ) -> Result<DocSet, Error> {
         let candidates = self.find_all(within, detail.max(MatchDetail::Positions), cx)?;
         let words = self
             .parts
             .iter()
-            .filter_map(|part| if let Step::Term(term) = &part.step { Some(term) } else { None });
+            .filter_map(|part| if let PlanOp::Term(term) = &part.step { Some(term) } else { None });
         let words = Vec::from_iter(words);
         let mut found = cx.union();
         cx.for_each_batch(&candidates, self.lists, |batch| {
             let mut add = |place: usize| found.extend(std::iter::once(batch.docs[place]));
-            let Step::Near(proximity) = self.step else { return find_phrase(&words, batch, add) };
+            let PlanOp::Near(proximity) = self.step else { return find_phrase(&words, batch, add) };
             self.for_each_arrangement(batch, cx, |place, positions| {
                 if proximity.holds(positions) {
                     add(place);
@@ -204,7 +211,7 @@ impl<'a> Plan<'a> {
     pub(super) fn for_each_arrangement(
         &self,
         batch: &Batch<'_>,
-        cx: Context<'_>,
+        cx: SearchContext<'_>,
         mut visit: impl FnMut(usize, &[Vec<u32>]),
     ) -> Result<(), Error> {
         let mut of_parts = Vec::with_capacity(self.parts.len());
@@ -238,8 +245,8 @@ impl<'a> Plan<'a> {
     fn add_occurrences(&self, batch: &Batch<'_>, out: &mut Vec<Occurrence>) -> Result<(), Error> {
         let start = out.len();
         match &self.step {
-            Step::Not => {}
-            Step::Term(term) => {
+            PlanOp::Not => {}
+            PlanOp::Term(term) => {
                 for (own, field) in term.queried().filter_map(|own| Some((own, own.field?))) {
                     batch.join(&own.list, |place, cursor| {
                         out.extend(cursor.positions().map(|position| Occurrence {

@@ -1,14 +1,14 @@
 //! Turns a query into a plan: looks up its words, tags and keys, and expands its patterns and stems.
 
-use super::batch::Context;
-use super::dictionary::Fields;
-use super::plan::{Plan, Step};
+use super::batch::SearchContext;
+use super::dictionary::LookupFields;
+use super::plan::{Plan, PlanOp};
 use super::ranges::Ranges;
 use super::term::Term;
 use crate::error::Error;
 use crate::inverted::WordForm;
 use crate::limits;
-use crate::query::{Dictionary, Node, Pattern};
+use crate::query::{Node, Pattern, TermSource};
 use crate::vector::Neighbor;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const LOOKUP_WORK: usize = 32;
 
 pub(super) struct Planner<'a, 'r> {
-    pub cx: Context<'a>,
+    pub cx: SearchContext<'a>,
     /// The documents in each VECTOR_RANGE.
     pub ranges: &'r [Vec<Neighbor>],
     pub is_scored: bool,
@@ -27,11 +27,11 @@ pub(super) struct Planner<'a, 'r> {
 }
 
 fn term(term: Term<'_>) -> Plan<'_> {
-    Plan::leaf(Step::Term(term))
+    Plan::leaf(PlanOp::Term(term))
 }
 
 /// Builds a union of the non-empty `parts`. Requires: `step` is `Or` or `Expansions`.
-fn any_of<'a>(step: Step<'a>, mut parts: Vec<Plan<'a>>) -> Plan<'a> {
+fn any_of<'a>(step: PlanOp<'a>, mut parts: Vec<Plan<'a>>) -> Plan<'a> {
     parts.retain(|part| part.size > 0);
     if parts.len() == 1 && parts[0].parts.is_empty() { parts.swap_remove(0) } else { Plan::new(step, parts) }
 }
@@ -39,12 +39,12 @@ fn any_of<'a>(step: Step<'a>, mut parts: Vec<Plan<'a>>) -> Plan<'a> {
 impl<'a> Planner<'a, '_> {
     pub(super) fn plan(&mut self, node: &'a Node) -> Result<Plan<'a>, Error> {
         let step = match node {
-            Node::And(_) => Step::And,
-            Node::Near { proximity, .. } => Step::Near(proximity),
+            Node::And(_) => PlanOp::And,
+            Node::Near { proximity, .. } => PlanOp::Near(proximity),
             Node::Or(parts) => return self.plan_or(parts),
-            Node::Not(_) => Step::Not,
-            Node::Optional(_) => Step::Optional,
-            Node::Weighted(_, weight) => Step::Weighted(*weight),
+            Node::Not(_) => PlanOp::Not,
+            Node::Optional(_) => PlanOp::Optional,
+            Node::Weighted(_, weight) => PlanOp::Weighted(*weight),
             _ => return self.plan_leaf(node).map(|plan| Plan { condition: Some(node), ..plan }),
         };
         let mut parts = Vec::with_capacity(node.parts().len());
@@ -64,56 +64,56 @@ impl<'a> Planner<'a, '_> {
             }
         }
         for (field, ranges) in by_field {
-            parts.push(Plan::leaf(Step::Ranges(Ranges::new(self.cx.index.column(field)?, ranges))));
+            parts.push(Plan::leaf(PlanOp::Ranges(Ranges::new(self.cx.index.column(field)?, ranges))));
         }
-        Ok(any_of(Step::Or, parts))
+        Ok(any_of(PlanOp::Or, parts))
     }
 
     fn plan_leaf(&mut self, node: &Node) -> Result<Plan<'a>, Error> {
         self.cx.deadline.spend(LOOKUP_WORK)?;
         let index = self.cx.index;
         let is_scored = self.is_scored;
-        let words_of = |fields| Fields::new(index, Dictionary::Words(fields), is_scored);
+        let words_of = |fields| LookupFields::new(index, TermSource::Words(fields), is_scored);
         Ok(Plan::leaf(match *node {
-            Node::All => Step::All,
-            Node::Nothing => Step::Or,
+            Node::All => PlanOp::All,
+            Node::Nothing => PlanOp::Or,
             Node::Words { fields, ref pattern } => return self.pattern(&words_of(fields)?, pattern),
             Node::Stemmed { fields, ref word, ref stem } => {
                 return Ok(stemmed(&words_of(fields)?, word, stem));
             }
             Node::Sounds { fields, ref sound } => {
-                Step::Term(words_of(fields)?.with_form(&WordForm::Sound(sound)))
+                PlanOp::Term(words_of(fields)?.with_form(&WordForm::Sound(sound)))
             }
             Node::Phrase { fields, ref words } => {
                 let fields = words_of(fields)?;
                 let parts = words.iter().map(|word| self.exact(&fields, word));
-                return Ok(Plan::new(Step::Phrase, parts.collect::<Result<_, _>>()?));
+                return Ok(Plan::new(PlanOp::Phrase, parts.collect::<Result<_, _>>()?));
             }
             Node::Tags { field, ref patterns } => return self.tags(field, patterns),
             Node::Numbers { field, ref range } => {
-                Step::Ranges(Ranges::new(index.column(field)?, vec![range.clone()]))
+                PlanOp::Ranges(Ranges::new(index.column(field)?, vec![range.clone()]))
             }
             Node::Circle { field, center, meters } => {
-                Step::Ranges(Ranges::circle(index.column(field)?, center, meters))
+                PlanOp::Ranges(Ranges::circle(index.column(field)?, center, meters))
             }
             Node::Missing { field } => {
-                Step::Docs(Cow::Borrowed(index.column(field)?.missing.as_deref().ok_or(Error::Altered)?))
+                PlanOp::Docs(Cow::Borrowed(index.column(field)?.missing.as_deref().ok_or(Error::Altered)?))
             }
             Node::Keys(ref keys) => {
-                Step::Docs(Cow::Owned(keys.iter().filter_map(|key| index.records.find(key)).collect()))
+                PlanOp::Docs(Cow::Owned(keys.iter().filter_map(|key| index.records.find(key)).collect()))
             }
             Node::Range(place) => {
-                Step::Docs(Cow::Owned(self.ranges[place].iter().map(|near| near.doc).collect()))
+                PlanOp::Docs(Cow::Owned(self.ranges[place].iter().map(|near| near.doc).collect()))
             }
             _ => unreachable!("the node has parts"),
         }))
     }
 
-    fn exact(&self, fields: &Fields<'a>, text: &[u8]) -> Result<Plan<'a>, Error> {
+    fn exact(&self, fields: &LookupFields<'a>, text: &[u8]) -> Result<Plan<'a>, Error> {
         self.cx.deadline.spend(LOOKUP_WORK).map(|()| term(fields.exact(text)))
     }
 
-    fn pattern(&mut self, fields: &Fields<'a>, pattern: &Pattern) -> Result<Plan<'a>, Error> {
+    fn pattern(&mut self, fields: &LookupFields<'a>, pattern: &Pattern) -> Result<Plan<'a>, Error> {
         if let Pattern::Exact(text) = pattern {
             return self.exact(fields, text);
         }
@@ -143,27 +143,27 @@ impl<'a> Planner<'a, '_> {
             self.cx.deadline.spend(1)
         })?;
         parts.push(term(Term { is_disjoint: false, ..Term::new(lists) }));
-        Ok(any_of(Step::Expansions, parts))
+        Ok(any_of(PlanOp::Expansions, parts))
     }
 
     fn tags(&mut self, field: usize, patterns: &[Pattern]) -> Result<Plan<'a>, Error> {
-        let fields = Fields::new(self.cx.index, Dictionary::Tags(field), false)?;
+        let fields = LookupFields::new(self.cx.index, TermSource::Tags(field), false)?;
         let mut seen = BTreeSet::new();
         let distinct =
             patterns.iter().filter(|&pattern| !matches!(pattern, Pattern::Exact(tag) if !seen.insert(tag)));
         Ok(any_of(
-            Step::Or,
+            PlanOp::Or,
             distinct.map(|pattern| self.pattern(&fields, pattern)).collect::<Result<_, _>>()?,
         ))
     }
 }
 
 /// Scores the word, its stem and other words with that stem separately, so that an exact match ranks highest.
-fn stemmed<'a>(fields: &Fields<'a>, word: &[u8], stem: &[u8]) -> Plan<'a> {
+fn stemmed<'a>(fields: &LookupFields<'a>, word: &[u8], stem: &[u8]) -> Plan<'a> {
     let terms = [
         Some(fields.exact(word)),
         (stem != word).then(|| fields.exact(stem)),
         Some(fields.with_form(&WordForm::Stem(stem))),
     ];
-    any_of(Step::Or, terms.into_iter().flatten().map(term).collect())
+    any_of(PlanOp::Or, terms.into_iter().flatten().map(term).collect())
 }

@@ -1,6 +1,6 @@
 //! A condition for a NUMERIC or GEO field.
 
-use super::batch::Context;
+use super::batch::SearchContext;
 use super::column::Column;
 use crate::doc_set::DocSet;
 use crate::error::Error;
@@ -69,7 +69,7 @@ impl<'a> Ranges<'a> {
         })
     }
 
-    pub(super) fn find(&self, within: &DocSet, cx: Context<'_>) -> Result<DocSet, Error> {
+    pub(super) fn find(&self, within: &DocSet, cx: SearchContext<'_>) -> Result<DocSet, Error> {
         if self.count() == Some(cx.index.len()) {
             return Ok(within.clone());
         }

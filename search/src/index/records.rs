@@ -1,9 +1,9 @@
 //! The document table: keys, and other data that is not specific to a field.
 
-use super::lengths::Lengths;
+use super::lengths::DocLengths;
 use crate::doc_set::DocSet;
 use crate::postings::DocId;
-use crate::shared::{Shared, SmallBytes};
+use crate::shared::{CowArc, SmallBytes};
 use crate::slab::Slab;
 use crate::sorted::SortedList;
 use protocol::{SLOT_COUNT, Slot};
@@ -13,19 +13,19 @@ use std::hash::BuildHasher;
 const HASH_BITS: u32 = u32::BITS - SLOT_COUNT.ilog2();
 
 #[derive(Clone, Default)]
-pub(super) struct Record {
+pub(super) struct DocRecord {
     pub key: SmallBytes,
     /// The document's insertion order. Updates do not change it.
     pub sequence: u64,
 }
 
 #[derive(Clone)]
-pub(super) struct Records {
-    pub slab: Slab<Record>,
-    pub all: Shared<DocSet>,
+pub(super) struct DocTable {
+    pub slab: Slab<DocRecord>,
+    pub all: CowArc<DocSet>,
     /// The documents sorted by lookup code, then by key.
     by_key: SortedList<(u32, DocId)>,
-    pub lengths: Lengths,
+    pub lengths: DocLengths,
     /// The documents sorted by length, then by age. The query `*` returns them in this order.
     pub by_length: SortedList<DocId>,
     /// Document scores that differ from the index's default.
@@ -40,11 +40,11 @@ fn code_of(key: &[u8]) -> u32 {
     u32::from(Slot::of(key).get()) << HASH_BITS | hash >> (u32::BITS - HASH_BITS)
 }
 
-fn before_key(slab: &Slab<Record>, key: &[u8], code: u32) -> impl Fn((u32, DocId)) -> bool {
+fn before_key(slab: &Slab<DocRecord>, key: &[u8], code: u32) -> impl Fn((u32, DocId)) -> bool {
     move |(other, doc)| other < code || other == code && *slab[doc].key < *key
 }
 
-fn before_length(slab: &Slab<Record>, lengths: &Lengths, doc: DocId) -> impl Fn(DocId) -> bool {
+fn before_length(slab: &Slab<DocRecord>, lengths: &DocLengths, doc: DocId) -> impl Fn(DocId) -> bool {
     let length = lengths.get(doc);
     let sequence = slab[doc].sequence;
     move |other| {
@@ -53,13 +53,13 @@ fn before_length(slab: &Slab<Record>, lengths: &Lengths, doc: DocId) -> impl Fn(
     }
 }
 
-impl Records {
-    pub(super) fn new() -> Records {
-        Records {
+impl DocTable {
+    pub(super) fn new() -> DocTable {
+        DocTable {
             slab: Slab::default(),
-            all: Shared::new(DocSet::Bitmap(Vec::new())),
+            all: CowArc::new(DocSet::Bitmap(Vec::new())),
             by_key: SortedList::default(),
-            lengths: Lengths::default(),
+            lengths: DocLengths::default(),
             by_length: SortedList::default(),
             scores: Slab::default(),
             payloads: Slab::default(),
@@ -92,7 +92,7 @@ impl Records {
 
     pub(super) fn insert(&mut self, doc: DocId, key: &[u8], sequence: u64, length: f64) {
         let code = code_of(key);
-        let record = Record { key: SmallBytes::new(key), sequence };
+        let record = DocRecord { key: SmallBytes::new(key), sequence };
         self.heap_bytes += record.key.heap_bytes();
         self.slab.put(doc, record);
         self.lengths.set(doc, length);

@@ -1,8 +1,8 @@
 //! Reports on plan execution, for FT.PROFILE and EXPLAINSCORE.
 
-use super::batch::{Batch, Context};
+use super::batch::{Batch, SearchContext};
 use super::matches::Search;
-use super::plan::{Plan, Step};
+use super::plan::{Plan, PlanOp};
 use super::scores::Scores;
 use super::{Index, Visibility};
 use crate::deadline::Deadline;
@@ -14,15 +14,15 @@ use protocol::Reply;
 
 impl<'a> Plan<'a> {
     /// Returns the node's type name, term and children. The expansions of a single condition are omitted.
-    fn label(&self, cx: Context<'_>) -> (&'static str, String, &[Plan<'a>]) {
+    fn label(&self, cx: SearchContext<'_>) -> (&'static str, String, &[Plan<'a>]) {
         if let Some((kind, term)) = self.condition.map(|node| node.label(&cx.index.definition)) {
             return (kind, term, &[]);
         }
         let kind = match self.step {
-            Step::Or => "UNION",
-            Step::Not => "NOT",
-            Step::Optional => "OPTIONAL",
-            Step::Weighted(weight) => return ("WEIGHT", weight.to_string(), &self.parts),
+            PlanOp::Or => "UNION",
+            PlanOp::Not => "NOT",
+            PlanOp::Optional => "OPTIONAL",
+            PlanOp::Weighted(weight) => return ("WEIGHT", weight.to_string(), &self.parts),
             // Ranges that the planner merged from an OR.
             _ if self.parts.is_empty() => "NUMERIC",
             _ => "INTERSECT",
@@ -35,7 +35,7 @@ impl<'a> Plan<'a> {
         self.parts.iter_mut().for_each(Plan::start_counting);
     }
 
-    fn write_profile(&self, cx: Context<'_>, reply: &mut Reply<'_>) -> Result<(), Error> {
+    fn write_profile(&self, cx: SearchContext<'_>, reply: &mut Reply<'_>) -> Result<(), Error> {
         let (kind, term, parts) = self.label(cx);
         let (given, left) = self.counts.unwrap_or_default();
         cx.deadline.spend(1 + term.len())?;
@@ -82,7 +82,7 @@ impl Index {
         end_phase: &mut dyn FnMut(),
         reply: &mut Reply<'_>,
     ) -> Result<u64, Error> {
-        let cx = Context { index: self, deadline: &Deadline::new(is_timed_out) };
+        let cx = SearchContext { index: self, deadline: &Deadline::new(is_timed_out) };
         let mut search = Search::for_page(cx, request, is_visible)?;
         search.plan.start_counting();
         end_phase();

@@ -1,7 +1,7 @@
 //! Computes the scores of a batch of matches, one posting list at a time.
 
-use super::batch::{Batch, Context};
-use super::plan::{Plan, Step};
+use super::batch::{Batch, SearchContext};
+use super::plan::{Plan, PlanOp};
 use super::term::{FieldList, Term};
 use crate::error::Error;
 use crate::postings::DocId;
@@ -9,7 +9,7 @@ use crate::scoring::{DocumentStats, Scorer, spread};
 use multiversion::multiversion;
 
 pub(super) struct Scores<'a> {
-    cx: Context<'a>,
+    cx: SearchContext<'a>,
     scorer: &'a Scorer,
     pub mean_length: f64,
     /// `lengths`, `totals` and `seen_at` have one entry per document in the batch.
@@ -22,7 +22,7 @@ pub(super) struct Scores<'a> {
 }
 
 impl<'a> Scores<'a> {
-    pub(super) fn new(cx: Context<'a>, scorer: &'a Scorer) -> Scores<'a> {
+    pub(super) fn new(cx: SearchContext<'a>, scorer: &'a Scorer) -> Scores<'a> {
         let mean_length = cx.index.weigh(|field| field.column.words) / cx.index.len().max(1) as f64;
         let (lengths, totals, seen_at, summands) = Default::default();
         Scores { cx, scorer, mean_length, lengths, totals, seen_at, summands }
@@ -81,18 +81,18 @@ impl<'a> Scores<'a> {
         let start = self.summands.len();
         let scorer = self.scorer;
         match &plan.step {
-            Step::Not | Step::Ranges(_) | Step::Docs(_) => {}
-            Step::All => {
+            PlanOp::Not | PlanOp::Ranges(_) | PlanOp::Docs(_) => {}
+            PlanOp::All => {
                 self.summands.extend((0..batch.docs.len() as u32).map(|place| (place, 1.0)));
                 self.score_frequencies(start, 1.0);
             }
-            Step::Term(term) => self.add_term(term, batch)?,
-            Step::Expansions => self.add_parts(plan, batch, f64::max)?,
-            Step::Or => self.add_parts(plan, batch, |a, b| scorer.either(a, b))?,
-            Step::And | Step::Phrase | Step::Near(_) | Step::Optional => {
+            PlanOp::Term(term) => self.add_term(term, batch)?,
+            PlanOp::Expansions => self.add_parts(plan, batch, f64::max)?,
+            PlanOp::Or => self.add_parts(plan, batch, |a, b| scorer.either(a, b))?,
+            PlanOp::And | PlanOp::Phrase | PlanOp::Near(_) | PlanOp::Optional => {
                 self.add_parts(plan, batch, |a, b| a + b)?
             }
-            Step::Weighted(weight) => {
+            PlanOp::Weighted(weight) => {
                 self.add(&plan.parts[0], batch)?;
                 self.summands[start..].iter_mut().for_each(|(_, score)| *score = (*score * weight).max(0.0));
             }
@@ -119,7 +119,7 @@ impl<'a> Scores<'a> {
             }
         }
         // Summing can be deferred to the end, unless a maximum is involved.
-        if matches!(plan.step, Step::Expansions) || *self.scorer == Scorer::DisMax {
+        if matches!(plan.step, PlanOp::Expansions) || *self.scorer == Scorer::DisMax {
             self.combine(start, both);
         }
         Ok(())

@@ -1,8 +1,8 @@
 //! Runs a request on an index.
 
-use super::batch::Context;
+use super::batch::SearchContext;
 use super::matches::{Candidates, Match, Search};
-use super::plan::Step;
+use super::plan::PlanOp;
 use super::summaries::START_BYTES;
 use super::top::TopN;
 use super::{Index, Visibility};
@@ -41,7 +41,7 @@ impl Index {
         stored: DocumentReader<'_>,
         is_timed_out: &dyn Fn() -> bool,
     ) -> Result<Hits, Error> {
-        let cx = Context { index: self, deadline: &Deadline::new(is_timed_out) };
+        let cx = SearchContext { index: self, deadline: &Deadline::new(is_timed_out) };
         let mut search = Search::for_page(cx, request, is_visible)?;
         let mut hits = search.run(stored)?;
         if request.explains_score {
@@ -59,7 +59,7 @@ impl Index {
         is_timed_out: &dyn Fn() -> bool,
         visit: &mut dyn FnMut(&Match<'_>) -> Result<ControlFlow<()>, Error>,
     ) -> Result<(), Error> {
-        let cx = Context { index: self, deadline: &Deadline::new(is_timed_out) };
+        let cx = SearchContext { index: self, deadline: &Deadline::new(is_timed_out) };
         let mut search = Search::new(cx, request, wants_scores, is_visible)?;
         // `Err(None)` means that the visitor stopped early.
         let mut visit = |found: Match<'_>| {
@@ -80,7 +80,7 @@ impl Index {
 
 impl<'a> Search<'a> {
     pub(super) fn for_page(
-        cx: Context<'a>,
+        cx: SearchContext<'a>,
         request: &'a Request,
         is_visible: Visibility<'a>,
     ) -> Result<Search<'a>, Error> {
@@ -105,8 +105,8 @@ impl<'a> Search<'a> {
         });
         let known_total = match &self.plan.step {
             _ if self.is_visible.is_some() => None,
-            Step::All => Some(index.len()),
-            Step::Ranges(ranges) => ranges.count(),
+            PlanOp::All => Some(index.len()),
+            PlanOp::Ranges(ranges) => ranges.count(),
             _ => None,
         };
         let mut matches = self.candidates(if known_total.is_some() { 0 } else { usize::MAX })?;
@@ -158,7 +158,7 @@ impl<'a> Search<'a> {
         // `by_length` has the requested order if shorter documents always score higher. It also does if no document has
         // text, because then all lengths and scores are equal.
         let prefers_short = !self.is_scored
-            || matches!((&self.plan.step, &request.scorer), (Step::All, Scorer::Bm25Std))
+            || matches!((&self.plan.step, &request.scorer), (PlanOp::All, Scorer::Bm25Std))
                 && index.records.scores.len() == 0
                 && index.definition.score > 0.0;
         (prefers_short && self.neighbors.is_empty()).then(|| first_of(&mut index.records.by_length.iter()))?

@@ -1,6 +1,6 @@
 //! Query terms with their posting lists, and phrase matching.
 
-use super::batch::{Batch, Context};
+use super::batch::{Batch, SearchContext};
 use crate::doc_set::DocSet;
 use crate::error::Error;
 use crate::inverted::List;
@@ -29,7 +29,10 @@ pub(super) struct Term<'a> {
     pub doc_count: usize,
 }
 
-fn union_of<'a>(lists: impl Iterator<Item = &'a FieldList<'a>>, cx: Context<'_>) -> Result<DocSet, Error> {
+fn union_of<'a>(
+    lists: impl Iterator<Item = &'a FieldList<'a>>,
+    cx: SearchContext<'_>,
+) -> Result<DocSet, Error> {
     let mut union = cx.union();
     for FieldList { list, .. } in lists {
         cx.deadline.spend(list.work())?;
@@ -56,7 +59,7 @@ impl<'a> Term<'a> {
         &mut self,
         within: &DocSet,
         is_scored: bool,
-        cx: Context<'_>,
+        cx: SearchContext<'_>,
     ) -> Result<DocSet, Error> {
         if is_scored {
             if self.is_disjoint && self.lists.iter().all(|own| own.list.is_whole()) {

@@ -135,7 +135,7 @@ pub(crate) struct List<'a> {
 }
 
 #[derive(Default)]
-struct Layout<'a> {
+struct ListSections<'a> {
     first_word: usize,
     bitmap: &'a [[u8; 8]],
     skips: &'a [[u8; 8]],
@@ -148,16 +148,16 @@ impl<'a> List<'a> {
     }
 
     #[inline]
-    fn layout(&self) -> Layout<'a> {
+    fn layout(&self) -> ListSections<'a> {
         let mut bytes = self.bytes;
         if self.len <= BLOCK_LEN {
-            return Layout { blocks: bytes, ..Layout::default() };
+            return ListSections { blocks: bytes, ..ListSections::default() };
         }
         let first_word = read_varint(&mut bytes);
         let words = read_varint(&mut bytes);
         let (tables, blocks) = bytes.split_at(8 * (words + self.len.div_ceil(BLOCK_LEN)));
         let (bitmap, skips) = tables.as_chunks().0.split_at(words);
-        Layout { first_word, bitmap, skips, blocks }
+        ListSections { first_word, bitmap, skips, blocks }
     }
 
     /// Whether all of its documents are known to be live.
@@ -179,7 +179,7 @@ impl<'a> List<'a> {
     /// Returns a cursor at the first document. The cursor does not skip removed documents.
     #[inline]
     pub(crate) fn cursor(&self) -> Cursor<'a> {
-        let Layout { skips, blocks, .. } = self.layout();
+        let ListSections { skips, blocks, .. } = self.layout();
         let mut cursor = Cursor { skips, blocks, list_len: self.len, ..Cursor::default() };
         cursor.open(0);
         cursor
@@ -194,7 +194,7 @@ impl<'a> List<'a> {
     }
 
     pub(crate) fn add_to(&self, union: &mut DocSetBuilder) {
-        let Layout { first_word, bitmap, .. } = self.layout();
+        let ListSections { first_word, bitmap, .. } = self.layout();
         union.reserve(self.len);
         if bitmap.is_empty() || matches!(self.live, Some(DocSet::List(_))) {
             return self.cursor().for_each_below(END, |doc, _| {

@@ -17,7 +17,7 @@ pub(crate) use segment::{Segment, SegmentWriter, Term, WordForm, leading_bytes};
 
 use crate::doc_set::{DocSet, DocSetBuilder};
 use crate::postings::DocId;
-use crate::shared::Shared;
+use crate::shared::CowArc;
 use part::LiveSegment;
 
 /// A segment is merged with all smaller ones when the combined size reaches this percentage of its own. Small segments
@@ -77,8 +77,8 @@ impl InvertedIndex {
         debug_assert!(live_weight <= weight);
         let at = self.parts.partition_point(|part| part.segment.memory_bytes() < segment.memory_bytes());
         if live_weight > 0 {
-            let segment = Shared::new(segment);
-            let live = Shared::new(live);
+            let segment = CowArc::new(segment);
+            let live = CowArc::new(live);
             self.parts.insert(at, LiveSegment { segment, live, weight, live_weight });
         }
     }

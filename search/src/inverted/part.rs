@@ -3,7 +3,7 @@
 use super::list::List;
 use super::segment::Segment;
 use crate::doc_set::DocSet;
-use crate::shared::Shared;
+use crate::shared::CowArc;
 
 /// A segment is rewritten when more than 1/8 of it belongs to removed documents.
 const WASTE_DIVISOR: usize = 8;
@@ -13,8 +13,8 @@ const PART_BYTES: usize = 176;
 /// A segment and its live documents. A document's *weight* is the size of a segment that holds only that document.
 #[derive(Clone)]
 pub(super) struct LiveSegment {
-    pub segment: Shared<Segment>,
-    pub live: Shared<DocSet>,
+    pub segment: CowArc<Segment>,
+    pub live: CowArc<DocSet>,
     /// The total weight of the segment's documents, including removed ones.
     pub weight: usize,
     pub live_weight: usize,

@@ -13,7 +13,7 @@ mod explain;
 
 pub(crate) use crate::definition::TextFields;
 pub(crate) use conditions::{circle, numbers};
-pub(crate) use parser::{Context, parse};
+pub(crate) use parser::{ParseOptions, parse};
 pub(crate) use pattern::Pattern;
 pub(crate) use proximity::Proximity;
 
@@ -29,7 +29,7 @@ pub(crate) type FieldSet = BTreeSet<usize>;
 
 /// Where to look up terms: in a set of TEXT fields, or in one TAG field.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Dictionary {
+pub(crate) enum TermSource {
     Words(TextFields),
     Tags(usize),
 }

@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 
 /// The options of a request that affect how its query is read.
 #[derive(Default)]
-pub(crate) struct Context<'a> {
+pub(crate) struct ParseOptions<'a> {
     pub parameters: BTreeMap<&'a [u8], &'a [u8]>,
     pub is_dialect_1: bool,
     pub is_verbatim: bool,
@@ -37,7 +37,7 @@ pub(crate) struct Context<'a> {
 
 pub(super) struct Parser<'a> {
     pub definition: &'a Definition,
-    pub context: &'a Context<'a>,
+    pub context: &'a ParseOptions<'a>,
     pub input: Scanner<'a>,
     pub ranges: Vec<VectorRange>,
     /// The fields selected by the enclosing `@field:` modifiers.
@@ -54,7 +54,11 @@ pub(super) struct Parser<'a> {
 /// The result of parsing a clause. `None` means that it had only stop words, and is omitted.
 pub(super) type ParseResult = Result<Option<Node>, Error>;
 
-pub(crate) fn parse(text: &[u8], definition: &Definition, context: &Context<'_>) -> Result<Query, Error> {
+pub(crate) fn parse(
+    text: &[u8],
+    definition: &Definition,
+    context: &ParseOptions<'_>,
+) -> Result<Query, Error> {
     let mut parser = Parser {
         definition,
         context,

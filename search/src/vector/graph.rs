@@ -7,7 +7,7 @@ use super::links::Links;
 use super::space::{Vector, VectorSpace};
 use crate::deadline::Deadline;
 use crate::error::Error;
-use crate::postings::Postings;
+use crate::postings::VectorDocs;
 use crate::slab::Slab;
 use crate::sorted::SortedList;
 use std::cmp::Reverse;
@@ -26,7 +26,7 @@ const PREFETCH_BYTES: usize = 2048;
 #[derive(Clone, Default)]
 pub(super) struct Point {
     pub vector: Vector,
-    pub docs: Postings,
+    pub docs: VectorDocs,
 }
 
 /// The nodes of a graph.

@@ -5,7 +5,7 @@ use super::saved;
 use super::space::{Vector, VectorSpace};
 use crate::deadline::Deadline;
 use crate::error::Error;
-use crate::postings::{DocId, Postings};
+use crate::postings::{DocId, VectorDocs};
 use crate::slab::Slab;
 use crate::sorted::{KeyedId, SortedList};
 use foldhash::fast::FixedState;
@@ -174,7 +174,7 @@ impl Vectors {
             self.orphans.remove(id);
             return id;
         }
-        let id = self.points.slab.insert(Point { vector, docs: Postings::One(doc) });
+        let id = self.points.slab.insert(Point { vector, docs: VectorDocs::One(doc) });
         self.by_hash.insert(KeyedId { key, id }, |other| other < KeyedId { key, id });
         if let Some((graph, _)) = &mut self.graph {
             graph.reserve(id);
@@ -286,7 +286,7 @@ impl Vectors {
         query: &Vector,
         ids: &[VectorId],
         deadline: &Deadline<'_>,
-        mut visit: impl FnMut(&Postings, f64),
+        mut visit: impl FnMut(&VectorDocs, f64),
     ) -> Result<(), Error> {
         for batch in ids.chunks(BATCH) {
             deadline.spend(batch.len())?;

@@ -1,6 +1,6 @@
 //! Applies the state machine's synchronous replication rules to this node's replies and Pub/Sub messages.
 
-use crate::{Cluster, Core};
+use crate::{Cluster, MachineState};
 use cluster_bus::NodeId;
 use replication::CommitRule;
 use session::{HoldOwner, Ticket};
@@ -10,8 +10,8 @@ use store::{CommitStatus, Publication};
 impl Cluster {
     /// Updates which replicas the server waits for, and how long it may serve. Must run before the change is announced
     /// on the bus.
-    pub(crate) fn follow_commit_rule(&self, core: &mut Core) {
-        let Core { machine, rule, .. } = core;
+    pub(crate) fn follow_commit_rule(&self, core: &mut MachineState) {
+        let MachineState { machine, rule, .. } = core;
         self.is_synchronous.store(machine.is_synchronous(), Relaxed);
         self.replication.set_standing_in_shard(machine);
         if machine.commit_rule() != rule.as_ref() {

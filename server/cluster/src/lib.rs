@@ -82,7 +82,7 @@ pub struct Cluster {
     mailboxes: Arc<Mailboxes>,
     tls: Arc<Tls>,
     replication: Arc<Replication>,
-    core: ComponentMutex<Core>,
+    core: ComponentMutex<MachineState>,
     routing: ArcSwap<Routing>,
     /// Actions that concern sockets, for the bus thread.
     to_bus: tokio_mpsc::UnboundedSender<BusRequest>,
@@ -106,7 +106,7 @@ pub struct Cluster {
 }
 
 /// The state machine, and the state that shares its lock.
-struct Core {
+struct MachineState {
     machine: Machine,
     rng: fastrand::Rng,
     saves: SaveState,
@@ -144,7 +144,7 @@ impl Cluster {
         let (to_bus, bus_end) = tokio_mpsc::unbounded_channel();
         let routing = machine.routing();
         let has_transfers = machine.transfers().count() > 0;
-        let core = Core {
+        let core = MachineState {
             machine,
             rng,
             saves: SaveState::default(),
@@ -239,8 +239,8 @@ impl Cluster {
         result
     }
 
-    fn call<R>(&self, core: &mut Core, f: impl FnOnce(&mut Machine, &mut BusCx<'_>) -> R) -> R {
-        let Core { machine, rng, .. } = core;
+    fn call<R>(&self, core: &mut MachineState, f: impl FnOnce(&mut Machine, &mut BusCx<'_>) -> R) -> R {
+        let MachineState { machine, rng, .. } = core;
         let mut actions = Vec::new();
         let now_ms = clock::stable_wall_ms();
         let steady_ms = clock::steady_ms();
@@ -300,7 +300,7 @@ impl Cluster {
         }
     }
 
-    fn perform(&self, core: &mut Core, actions: Vec<Action>) {
+    fn perform(&self, core: &mut MachineState, actions: Vec<Action>) {
         // Caches the last frame and its queued form, because one frame is often sent on several links.
         let mut last = None;
         for action in actions {
@@ -315,7 +315,7 @@ impl Cluster {
     /// Logs an action, or passes it to the thread that performs it. Sending to the bus fails only if the process is ending.
     fn carry_out(
         &self,
-        core: &mut Core,
+        core: &mut MachineState,
         action: Action,
         last: &mut Option<(Arc<[u8]>, Arc<OutgoingMessage>)>,
     ) {

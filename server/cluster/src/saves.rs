@@ -8,7 +8,7 @@
 //! actions, except for lease messages.
 
 use crate::conf_file::ConfDraft;
-use crate::{Cluster, Core};
+use crate::{Cluster, MachineState};
 use cluster_bus::wire::ShortMessage;
 use cluster_bus::{Action, Cx as BusCx, Machine};
 use os::log;
@@ -73,7 +73,7 @@ fn bytes_of(action: &Action) -> usize {
     size_of::<Action>() + if let Action::Send { frame, .. } = action { frame.len() } else { 0 }
 }
 
-impl Core {
+impl MachineState {
     fn is_save_awaited(&self) -> bool {
         self.saves.is_awaited() || self.machine.set_changes() > self.saves.set_changes
     }
@@ -158,7 +158,7 @@ impl Cluster {
     }
 
     /// Handles [`Action::SaveConfig`].
-    pub(crate) fn request_save(&self, core: &mut Core, fsync: bool) {
+    pub(crate) fn request_save(&self, core: &mut MachineState, fsync: bool) {
         if fsync {
             core.saves.awaited = core.saves.drafted + 1;
         }
@@ -172,7 +172,7 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn hold(&self, core: &mut Core, action: Action) {
+    pub(crate) fn hold(&self, core: &mut MachineState, action: Action) {
         let saves = &mut core.saves;
         saves.held_bytes += bytes_of(&action);
         saves.held.push_back((saves.awaited, action));
@@ -181,12 +181,12 @@ impl Cluster {
         }
     }
 
-    fn save_locked(&self, core: &mut Core) {
+    fn save_locked(&self, core: &mut MachineState) {
         let draft = core.draft();
         self.note_saved(core, &draft, &self.conf.save(&draft));
     }
 
-    fn note_saved(&self, core: &mut Core, draft: &ConfDraft, result: &io::Result<()>) {
+    fn note_saved(&self, core: &mut MachineState, draft: &ConfDraft, result: &io::Result<()>) {
         let saves = &mut core.saves;
         match result {
             Ok(()) => {

@@ -29,7 +29,7 @@ use crate::slot_metrics::SlotMetrics;
 use crate::subnet::{self, Subnet};
 use crate::tls::TlsSettings;
 use crate::types::*;
-use crate::value::{Layout, Param};
+use crate::value::{Param, RewriteFormat};
 use keyspace::evict::Policy;
 use keyspace::types::bloom;
 use persistence::Dialect;
@@ -838,14 +838,14 @@ table! {
         dir: PathBuf;
     /// Snapshot rules, as `seconds changes` pairs. The RDB file is saved when both thresholds of any pair have been reached since
     /// the last save. `""` disables automatic saves.
-    Param::custom("save", "3600 1 300 100 60 10000", custom::save).multi().layout(Layout::SavePoints) =>
+    Param::custom("save", "3600 1 300 100 60 10000", custom::save).multi().layout(RewriteFormat::SavePoints) =>
         save: Vec<SavePoint>;
     /// Output buffer limits. Each consists of a client class (`normal`, `replica` or `pubsub`), a hard limit, a soft limit and a
     /// duration in seconds. A client is disconnected if its unsent replies exceed the hard limit, or the soft limit for that
     /// long. 0 means no limit. A replica is disconnected only when it also lags by more than `repl-backlog-size`.
     Param::custom("client-output-buffer-limit", BUFFER_LIMITS, custom::client_output_buffer_limit)
         .multi()
-        .layout(Layout::WordsPerLine(4))
+        .layout(RewriteFormat::WordsPerLine(4))
         .differs() =>
         buffer_limits: BufferLimits;
     /// Three scores from -2000 to 2000 for the kernel's OOM killer: for a master, for a replica, and for a child
@@ -860,7 +860,7 @@ table! {
     /// (lists), `s` (sets), `h` (hashes), `z` (sorted sets), `t` (streams), `d` (module types), `x` (expiry) and `e` (eviction),
     /// or `A` for all of these. Additional events are `m` (misses), `n` (new keys), `o` (overwritten keys) and `c` (changed
     /// types).
-    Param::custom("notify-keyspace-events", "", custom::notify_keyspace_events).layout(Layout::Quoted) =>
+    Param::custom("notify-keyspace-events", "", custom::notify_keyspace_events).layout(RewriteFormat::Quoted) =>
         notify: EventClasses;
     /// Up to 16 addresses on which the server listens. `*` and `::*` mean all IPv4 and all IPv6 addresses. An address prefixed
     /// with `-` is skipped if it is not available.
@@ -870,7 +870,7 @@ table! {
         .immutable()
         .multi()
         .alias("slaveof")
-        .layout(Layout::Master) =>
+        .layout(RewriteFormat::Master) =>
         replicaof: Option<(String, u16)>;
     /// The latency percentiles reported in INFO and metrics, each from 0 to 100.
     Param::custom("latency-tracking-info-percentiles", "50 99 99.9", custom::percentiles).multi() =>

@@ -2,7 +2,7 @@
 
 use crate::bytes::{bytes_of, quoted, text_of};
 use crate::text_file::{self, Syntax};
-use crate::value::Layout;
+use crate::value::RewriteFormat;
 use crate::{PARAMS, Value, Values, io_threads, row_of};
 use persistence::storage::{parent_dir, write_atomically};
 use protocol::request::split_quoted;
@@ -112,17 +112,17 @@ fn lines_of(row: usize, values: &Values) -> Vec<String> {
     };
     let name = param.name;
     match param.layout {
-        Layout::SavePoints if !text.is_empty() => {
+        RewriteFormat::SavePoints if !text.is_empty() => {
             // The reader skips a line that repeats a save point, so keep duplicates on one line.
             let has_repeats = words.chunks(2).collect::<HashSet<_>>().len() < words.len() / 2;
             let reset = overrides.then(|| format!("{name} \"\""));
             reset.into_iter().chain(lines(if has_repeats { words.len() } else { 2 })).collect()
         }
-        Layout::WordsPerLine(count) => lines(count).collect(),
-        Layout::Master if text.is_empty() => {
+        RewriteFormat::WordsPerLine(count) => lines(count).collect(),
+        RewriteFormat::Master if text.is_empty() => {
             overrides.then(|| format!("{name} no one")).into_iter().collect()
         }
-        Layout::Quoted => vec![format!("{name} {}", quoted(&text, true))],
+        RewriteFormat::Quoted => vec![format!("{name} {}", quoted(&text, true))],
         // Quote twice, because the reader splits a single argument again.
         _ if param.flags.multi && words.len() == 1 && !text.is_empty() => {
             vec![format!("{name} {}", quoted(&words[0], false))]

@@ -70,7 +70,7 @@ pub struct Flags {
 
 /// How CONFIG REWRITE writes a parameter.
 #[derive(Clone, Copy)]
-pub enum Layout {
+pub enum RewriteFormat {
     OneLine,
     /// One line, with the value in quotes.
     Quoted,
@@ -101,7 +101,7 @@ pub struct Param {
     valkey_default: Option<&'static str>,
     pub flags: Flags,
     pub relation: Compatibility,
-    pub layout: Layout,
+    pub layout: RewriteFormat,
     pub on_change: &'static [ApplyAction],
     /// See [`Param::clamped`].
     pub supported: Option<(i64, i64)>,
@@ -132,7 +132,7 @@ impl Param {
             valkey_default: None,
             flags: NO_FLAGS,
             relation: Compatibility::Stock,
-            layout: Layout::OneLine,
+            layout: RewriteFormat::OneLine,
             on_change: &[],
             supported: None,
             refusal: None,
@@ -274,7 +274,7 @@ impl Param {
         self
     }
 
-    pub const fn layout(mut self, layout: Layout) -> Param {
+    pub const fn layout(mut self, layout: RewriteFormat) -> Param {
         self.layout = layout;
         self
     }

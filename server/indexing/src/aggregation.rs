@@ -1,6 +1,6 @@
 //! Runs FT.AGGREGATE and the searches of FT.HYBRID.
 
-use crate::question::{Query, Scope, SearchTarget, ShardRequest, pattern_options};
+use crate::question::{KeyScope, Query, SearchTarget, ShardRequest, pattern_options};
 use crate::{Result, SearchError, SearchService};
 use config::Settings;
 use os::random;
@@ -36,7 +36,7 @@ impl ShardRequest for Aggregation {
     fn answer(
         searches: &SearchService,
         query: &Query<Self>,
-        scope: Option<&Scope<'_>>,
+        scope: Option<&KeyScope<'_>>,
         access: IndexAccess,
     ) -> Result<Rows> {
         let live = &query.index;

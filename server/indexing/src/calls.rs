@@ -26,7 +26,7 @@ struct Callee<'p> {
 }
 
 /// A command that has been sent, and whose reply has not been read.
-pub(crate) struct Call<'p> {
+pub(crate) struct PendingCall<'p> {
     callee: Callee<'p>,
     /// The host and the port.
     name: String,
@@ -36,15 +36,20 @@ pub(crate) struct Call<'p> {
 }
 
 impl SearchService {
-    /// Sends a command, which must be safe to run twice. Errors are reported by [`Call::reply`].
-    pub(crate) fn send<'p>(&'p self, node: &RouteNode, command: &[u8], deadline: &'p Deadline) -> Call<'p> {
+    /// Sends a command, which must be safe to run twice. Errors are reported by [`PendingCall::reply`].
+    pub(crate) fn send<'p>(
+        &'p self,
+        node: &RouteNode,
+        command: &[u8],
+        deadline: &'p Deadline,
+    ) -> PendingCall<'p> {
         let host = node.address.ip.as_str().to_owned();
         let port = node.address.client_port(self.config.settings_shared().tls.replication);
         let name = format!("{host}:{port}");
         let callee = Callee { searches: self, id: node.id, host, port, routing: self.routing(), deadline };
         let reused = self.idle.take(&name);
         let repeatable = reused.is_some().then(|| command.to_vec());
-        Call { socket: callee.send(reused, command), callee, name, repeatable }
+        PendingCall { socket: callee.send(reused, command), callee, name, repeatable }
     }
 
     pub(crate) fn routing(&self) -> Option<Arc<Routing>> {
@@ -93,10 +98,10 @@ impl Callee<'_> {
     }
 }
 
-impl Call<'_> {
+impl PendingCall<'_> {
     /// Waits for the reply, and decodes it with `parse`.
     pub(crate) fn reply<T>(self, parse: impl FnOnce(&Value) -> Option<T>) -> Result<T> {
-        let Call { callee, name, socket, repeatable } = self;
+        let PendingCall { callee, name, socket, repeatable } = self;
         let received = socket.and_then(|socket| callee.receive(socket)).or_else(|error| {
             let command = repeatable.filter(|_| error.kind() != ErrorKind::TimedOut).ok_or(error)?;
             callee.receive(callee.send(None, &command)?)

@@ -43,7 +43,7 @@ pub use memory_limit::MemoryLimit;
 pub use messages::write_info;
 pub use profile::Profile;
 pub use purge::is_quick_to_purge;
-pub use question::{Query, Scope, SearchTarget, ShardRequest, pattern_options};
+pub use question::{KeyScope, Query, SearchTarget, ShardRequest, pattern_options};
 
 use cluster::Cluster;
 use config::Config;

@@ -1,6 +1,6 @@
 //! Searches this node's keys.
 
-use crate::question::{Query, Scope, ShardRequest, pattern_options};
+use crate::question::{KeyScope, Query, ShardRequest, pattern_options};
 use crate::{Deadline, JobKind, Result, SearchError, SearchService, patterns};
 use config::Settings;
 use os::data_clock;
@@ -47,7 +47,7 @@ impl ShardRequest for Request {
     fn answer(
         searches: &SearchService,
         query: &Query,
-        scope: Option<&Scope<'_>>,
+        scope: Option<&KeyScope<'_>>,
         access: IndexAccess,
     ) -> Result<Hits> {
         searches.search_here(query, scope, access)
@@ -69,7 +69,7 @@ impl SearchService {
     pub(crate) fn search_here(
         &self,
         query: &Query,
-        scope: Option<&Scope<'_>>,
+        scope: Option<&KeyScope<'_>>,
         access: IndexAccess,
     ) -> Result<Hits> {
         let mut repetitions = 0..MAX_RETRIES;
@@ -144,7 +144,7 @@ impl SearchService {
     fn catch_up_for<Q: ShardRequest>(
         &self,
         query: &Query<Q>,
-        scope: Option<&Scope<'_>>,
+        scope: Option<&KeyScope<'_>>,
         access: IndexAccess,
     ) -> Result<u64> {
         let is_enough = |count| query.request.needs_only(&query.index.definition, count);
@@ -161,7 +161,7 @@ impl SearchService {
         &self,
         index: &LiveIndex,
         fields: RequiredFields,
-        scope: Option<&Scope<'_>>,
+        scope: Option<&KeyScope<'_>>,
         access: IndexAccess,
         deadline: &Deadline,
     ) -> Result<u64> {
@@ -202,7 +202,7 @@ impl SearchService {
     pub(crate) fn read_index<Q: ShardRequest, T>(
         &self,
         query: &Query<Q>,
-        scope: Option<&Scope<'_>>,
+        scope: Option<&KeyScope<'_>>,
         access: IndexAccess,
         read: impl FnOnce(&Index, Visibility<'_>, &dyn Fn() -> bool) -> std::result::Result<T, search::Error>,
     ) -> Result<T> {

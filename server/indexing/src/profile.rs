@@ -1,6 +1,6 @@
 //! FT.PROFILE. After the command has run, each shard runs the query again to collect plan statistics.
 
-use crate::question::{Query, Scope, SearchTarget, ShardRequest};
+use crate::question::{KeyScope, Query, SearchTarget, ShardRequest};
 use crate::{Result, SearchService};
 use os::clock;
 use protocol::{ArgVec, Reply, Resp};
@@ -41,7 +41,7 @@ impl ShardRequest for Profile {
     fn answer(
         searches: &SearchService,
         query: &Query<Self>,
-        scope: Option<&Scope<'_>>,
+        scope: Option<&KeyScope<'_>>,
         access: IndexAccess,
     ) -> Result<Vec<u8>> {
         let Profile { ref request, resp, parsing } = query.request;

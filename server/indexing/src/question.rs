@@ -40,7 +40,7 @@ pub trait ShardRequest: Sized + Send + 'static {
     fn answer(
         searches: &SearchService,
         query: &Query<Self>,
-        scope: Option<&Scope<'_>>,
+        scope: Option<&KeyScope<'_>>,
         access: IndexAccess,
     ) -> Result<Self::Part>;
 
@@ -102,7 +102,7 @@ pub enum SearchTarget {
 pub(crate) type KeySet = BTreeSet<Vec<u8>>;
 
 /// The keys that this node's part of a search covers.
-pub struct Scope<'s> {
+pub struct KeyScope<'s> {
     pub slots: &'s SlotSet,
     /// The keys that another node has counted.
     pub excluded: &'s KeySet,
@@ -112,8 +112,8 @@ pub struct Scope<'s> {
     pub counted: RefCell<KeySet>,
 }
 
-impl Scope<'_> {
-    /// Whether [`Scope::accept`] can be skipped, because it would accept every document and record none.
+impl KeyScope<'_> {
+    /// Whether [`KeyScope::accept`] can be skipped, because it would accept every document and record none.
     pub(crate) fn covers(&self, index: &Index) -> bool {
         self.excluded.is_empty()
             && index.is_within(|slot| self.slots.contains(slot) && !self.migrating.contains(slot))

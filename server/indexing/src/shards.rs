@@ -2,7 +2,7 @@
 
 use crate::claim::SlotCoverage;
 use crate::messages::{self, ShardResponse};
-use crate::question::{KeySet, Query, Scope, SearchTarget, ShardRequest};
+use crate::question::{KeyScope, KeySet, Query, SearchTarget, ShardRequest};
 use crate::{Deadline, Result, SearchError, SearchService, cpu, with_cpu_nanos};
 use cluster_bus::{Machine, NodeId, SlotSet};
 use protocol::Value;
@@ -46,7 +46,7 @@ impl SearchService {
     ) -> Result<ShardResponse<Q>> {
         let before = self.claim()?;
         let routing = &before.routing;
-        let scope = Scope {
+        let scope = KeyScope {
             slots: slots.unwrap_or(&before.slots),
             excluded,
             migrating: routing.migrating.iter().map(|&(slot, _)| slot).collect(),

@@ -4,7 +4,7 @@
 //! A master sends its catalog after a change, and to newly discovered masters. Once a second, it also compares catalogs
 //! with one other master, which may have restarted without its data.
 
-use crate::calls::Call;
+use crate::calls::PendingCall;
 use crate::{Deadline, Result, SearchError, SearchService};
 use cluster::Routing;
 use cluster_bus::{NodeId, RouteNode};
@@ -85,7 +85,7 @@ impl SearchService {
         node: &RouteNode,
         words: &[&[u8]],
         deadline: &'p Deadline,
-    ) -> Call<'p> {
+    ) -> PendingCall<'p> {
         let sender = self.routing().map(|routing| routing.myself().id.to_string()).unwrap_or_default();
         self.send(
             node,

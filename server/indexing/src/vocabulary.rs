@@ -1,6 +1,6 @@
 //! The per-shard side of FT.TAGVALS and FT.SPELLCHECK.
 
-use crate::question::{Query, Scope, ShardRequest};
+use crate::question::{KeyScope, Query, ShardRequest};
 use crate::{Result, SearchService};
 use search::{Args, Definition, SpellCheck, TagValues, TermCounts};
 use store::IndexAccess;
@@ -20,7 +20,7 @@ macro_rules! counts_terms {
             fn answer(
                 searches: &SearchService,
                 query: &Query<Self>,
-                scope: Option<&Scope<'_>>,
+                scope: Option<&KeyScope<'_>>,
                 access: IndexAccess,
             ) -> Result<TermCounts> {
                 searches.read_index(query, scope, access, |index, is_visible, is_timed_out| {

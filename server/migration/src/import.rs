@@ -19,7 +19,7 @@ use store::{CommitStatus, EvictionPause, IndexProgress};
 const COUNT_INTERVAL_MS: i64 = 100;
 
 /// Runs the commands of a migration.
-pub trait Applier {
+pub trait CommandApplier {
     /// Starts a batch of commands. Must be called each time this thread acquires either exclusive access (which stops
     /// all other commands) or the lock that keeps other threads from getting it.
     fn begin_batch(&mut self);
@@ -60,7 +60,7 @@ struct Progress {
 struct Import<'t> {
     task: &'t JobContext<'t>,
     link: Link<'t>,
-    applier: Box<dyn Applier + Send>,
+    applier: Box<dyn CommandApplier + Send>,
     has_keys: bool,
     /// Set while the import has keys and this node cannot evict, so that a lack of memory fails the import, not clients' writes.
     eviction_pause: Option<EvictionPause<'t>>,
@@ -79,7 +79,7 @@ struct Import<'t> {
 }
 
 impl JobContext<'_> {
-    pub(crate) fn import(&self, socket: Socket, applier: Box<dyn Applier + Send>) {
+    pub(crate) fn import(&self, socket: Socket, applier: Box<dyn CommandApplier + Send>) {
         let mut link = Link::new(self, socket);
         if let Err(failure) = self.begin_import() {
             let _ = link.write_unchecked(format!("-ERR {failure}\r\n").as_bytes());

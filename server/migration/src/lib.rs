@@ -3,7 +3,7 @@
 //!
 //! [`Migrations`] manages a node's migrations. Each is a [`Job`] with its own thread, so IO threads never encode, apply
 //! or delete migrated keys. Start with [`Migrations::export`] for the source side, and [`Migrations::import`] for the
-//! target side, which runs commands through an [`Applier`].
+//! target side, which runs commands through an [`CommandApplier`].
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod gains;
@@ -20,7 +20,7 @@ mod usage;
 mod writes;
 mod export;
 
-pub use import::{Applier, ApplyResult};
+pub use import::{ApplyResult, CommandApplier};
 pub use job::{Job, Operation, State};
 
 use cluster::Cluster;
@@ -55,11 +55,11 @@ pub struct Migrations {
     /// Counters from finished threads, kept for reuse.
     idle_stats: Mutex<Vec<Arc<ThreadStats>>>,
     gains: Mutex<SlotGainSaver>,
-    totals: Mutex<Totals>,
+    totals: Mutex<MigrationTotals>,
 }
 
 #[derive(Clone, Copy, Default)]
-pub struct Totals {
+pub struct MigrationTotals {
     pub succeeded: u64,
     pub failed: u64,
     /// The bytes that migrations have sent and received.
@@ -111,7 +111,7 @@ impl Migrations {
         self.jobs.lock().iter().cloned().collect()
     }
 
-    pub fn totals(&self) -> Totals {
+    pub fn totals(&self) -> MigrationTotals {
         *self.totals.lock()
     }
 
@@ -179,7 +179,7 @@ impl Migrations {
         (name, source): (MigrationId, NodeId),
         slots: (SlotSet, String),
         socket: Socket,
-        applier: Box<dyn Applier + Send>,
+        applier: Box<dyn CommandApplier + Send>,
     ) {
         let mut jobs = self.jobs.lock();
         let job = Job::new(name, Operation::Import, slots, (source, self.own_id()));

@@ -53,7 +53,7 @@ pub struct CountingAllocator;
 static ALLOCATOR: CountingAllocator = CountingAllocator;
 
 /// Where a block comes from.
-enum Source {
+enum BlockSource {
     Plain,
     /// From mimalloc, with an alignment above [`PLAIN_ALIGN`].
     Aligned,
@@ -63,14 +63,14 @@ enum Source {
     Mapped,
 }
 
-impl Source {
+impl BlockSource {
     #[inline(always)]
-    fn of(bytes: usize, align: usize) -> Source {
+    fn of(bytes: usize, align: usize) -> BlockSource {
         match bytes {
-            _ if align > PLAIN_ALIGN => Source::Aligned,
-            ..LARGE_BYTES => Source::Plain,
-            _ if types::is_mapped(bytes) => Source::Mapped,
-            _ => Source::Large,
+            _ if align > PLAIN_ALIGN => BlockSource::Aligned,
+            ..LARGE_BYTES => BlockSource::Plain,
+            _ if types::is_mapped(bytes) => BlockSource::Mapped,
+            _ => BlockSource::Large,
         }
     }
 }
@@ -96,11 +96,11 @@ fn allocation_of(block: *mut u8) -> *mut c_void {
 /// Allocates and counts a block. Returns null if there is no memory.
 #[inline(always)]
 fn allocate(layout: Layout, is_zeroed: bool) -> *mut u8 {
-    let block = match Source::of(layout.size(), layout.align()) {
-        Source::Plain if !is_zeroed => spares::take(layout.size())
+    let block = match BlockSource::of(layout.size(), layout.align()) {
+        BlockSource::Plain if !is_zeroed => spares::take(layout.size())
             .map_or_else(|| mi_allocate(layout, false).cast(), |block| block.as_ptr()),
-        Source::Plain | Source::Aligned => mi_allocate(layout, is_zeroed).cast(),
-        Source::Large | Source::Mapped => allocate_large(layout.size(), is_zeroed),
+        BlockSource::Plain | BlockSource::Aligned => mi_allocate(layout, is_zeroed).cast(),
+        BlockSource::Large | BlockSource::Mapped => allocate_large(layout.size(), is_zeroed),
     };
     if !block.is_null() {
         count(counted(layout.size()));
@@ -169,11 +169,11 @@ unsafe impl GlobalAlloc for CountingAllocator {
         // SAFETY: the caller passes a block of this allocator with its layout, and does not use it any more. A plain
         // block has the counted size of its layout, as a spare must.
         unsafe {
-            match Source::of(layout.size(), layout.align()) {
-                Source::Plain if spares::keep(ptr, layout.size()).is_some() => {}
-                Source::Plain | Source::Aligned => mi::mi_free(ptr.cast()),
-                Source::Large => mi::mi_free(allocation_of(ptr)),
-                Source::Mapped => _ = libc::munmap(allocation_of(ptr), LARGE_OFFSET + layout.size()),
+            match BlockSource::of(layout.size(), layout.align()) {
+                BlockSource::Plain if spares::keep(ptr, layout.size()).is_some() => {}
+                BlockSource::Plain | BlockSource::Aligned => mi::mi_free(ptr.cast()),
+                BlockSource::Large => mi::mi_free(allocation_of(ptr)),
+                BlockSource::Mapped => _ = libc::munmap(allocation_of(ptr), LARGE_OFFSET + layout.size()),
             }
         }
     }
@@ -186,17 +186,17 @@ unsafe impl GlobalAlloc for CountingAllocator {
         // If both sizes have the same source, the block is resized there if possible. Otherwise, its contents are copied to
         // a new block, and it is freed.
         let resized: *mut u8 = unsafe {
-            match (Source::of(size, align), Source::of(new_size, align), REMAP) {
-                (Source::Plain, Source::Plain, _) => {
+            match (BlockSource::of(size, align), BlockSource::of(new_size, align), REMAP) {
+                (BlockSource::Plain, BlockSource::Plain, _) => {
                     mi::mi_realloc(ptr.cast(), types::counted(new_size)).cast()
                 }
-                (Source::Aligned, Source::Aligned, _) => {
+                (BlockSource::Aligned, BlockSource::Aligned, _) => {
                     mi::mi_realloc_aligned(ptr.cast(), new_size.next_multiple_of(align), align).cast()
                 }
-                (Source::Large, Source::Large, _) => {
+                (BlockSource::Large, BlockSource::Large, _) => {
                     block_in(mi::mi_realloc(allocation_of(ptr), LARGE_OFFSET + new_size))
                 }
-                (Source::Mapped, Source::Mapped, Some(remap)) => {
+                (BlockSource::Mapped, BlockSource::Mapped, Some(remap)) => {
                     let len = LARGE_OFFSET + size;
                     let new_len = LARGE_OFFSET + new_size;
                     block_in((remap.call)(allocation_of(ptr), len, new_len, remap.flags))

@@ -28,7 +28,7 @@ use cluster::Cluster;
 use config::{Config, strerror};
 use node::{Sentinel, Server};
 use os::{Listeners, clock, limits, log, memory, oom, supervised, title};
-use persistence::check::RdbMode;
+use persistence::check::RdbCheckScope;
 use replication::Replication;
 use std::fs::Permissions;
 use std::io;
@@ -233,7 +233,7 @@ pub fn check_rdb(args: &[String], is_balas: bool) -> io::Result<i32> {
     persistence::check::check_rdb_command(
         "redis-check-rdb",
         args,
-        if is_balas { RdbMode::Destinations } else { RdbMode::Validity },
+        if is_balas { RdbCheckScope::Destinations } else { RdbCheckScope::Validity },
         os::REDIS_VERSION,
         clock::now_ms(),
         &mut out,

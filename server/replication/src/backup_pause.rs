@@ -10,7 +10,7 @@ use threads::ExclusiveProof;
 
 pub const BACKUP_PAUSE_MAX_MS: i64 = 10_000;
 
-pub(crate) struct Pause {
+pub(crate) struct BackupPause {
     client: u64,
     /// When the pause times out, by [`clock::steady_ms`].
     until_ms: i64,
@@ -25,7 +25,7 @@ impl Replication {
             return false;
         }
         let until_ms = now_ms + timeout_ms;
-        *pause = Some(Pause { client, until_ms });
+        *pause = Some(BackupPause { client, until_ms });
         self.data.holds().hold(HoldOwner::Backup, PauseScope::Writes, until_ms);
         true
     }
@@ -36,7 +36,7 @@ impl Replication {
             return false;
         }
         let mut pause = self.backup_pause.lock();
-        let Some(Pause { until_ms, .. }) = pause.take_if(|pause| pause.client == client) else {
+        let Some(BackupPause { until_ms, .. }) = pause.take_if(|pause| pause.client == client) else {
             return false;
         };
         let has_lasted = clock::steady_ms() < until_ms;

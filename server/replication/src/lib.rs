@@ -128,7 +128,7 @@ pub struct Replication {
     failover: failover::Failover,
     failovers: Mutex<cluster_bus::Failovers>,
     full_syncs: full_sync::FullSyncs,
-    backup_pause: Mutex<Option<backup_pause::Pause>>,
+    backup_pause: Mutex<Option<backup_pause::BackupPause>>,
     /// The Unix time of the newest backup that `balas backup` has reported to this process.
     last_backup_ms: Mutex<Option<i64>>,
 }

@@ -82,7 +82,7 @@ impl Replication {
 }
 
 /// The master's reply to PSYNC.
-enum Psync {
+enum PsyncReply {
     Continue {
         replid: Option<String>,
     },
@@ -153,12 +153,12 @@ impl LinkAttempt<'_> {
         let master_offset = if is_at_end_of_aof { self.master_offset(&mut wire, &verdict)? } else { None };
         replication.catches_up_at.store(master_offset.unwrap_or(0), Ordering::Relaxed);
         let position = match self.psync(&mut wire)? {
-            Psync::Continue { replid } => {
+            PsyncReply::Continue { replid } => {
                 self.keep_files(verdict.lineage(), false)?;
                 self.continue_history(replid, &verdict)?;
                 return self.hand_over(wire, Vec::new(), writer());
             }
-            Psync::Full { replid, offset } => {
+            PsyncReply::Full { replid, offset } => {
                 let master = self.master.name();
                 log::event!(
                     Notice,
@@ -170,7 +170,7 @@ impl LinkAttempt<'_> {
                 );
                 Some((replid, offset))
             }
-            Psync::Unsupported => {
+            PsyncReply::Unsupported => {
                 log::notice("Retrying with SYNC...");
                 wire.send(&peers::command(&[b"SYNC"]))?;
                 None
@@ -242,7 +242,7 @@ impl LinkAttempt<'_> {
         Ok((is_balas, is_valkey))
     }
 
-    fn psync(&self, wire: &mut Peer<'_>) -> io::Result<Psync> {
+    fn psync(&self, wire: &mut Peer<'_>) -> io::Result<PsyncReply> {
         let data = &self.replication.data;
         let (replid, offset) = if data.history().is_unknown() {
             self.check_disk()?;
@@ -263,17 +263,17 @@ impl LinkAttempt<'_> {
         }
         let mut words = answer.split(' ');
         match (words.next(), words.next(), words.next()) {
-            (Some("+CONTINUE"), replid, _) => Ok(Psync::Continue { replid: replid.map(str::to_owned) }),
+            (Some("+CONTINUE"), replid, _) => Ok(PsyncReply::Continue { replid: replid.map(str::to_owned) }),
             (Some("+FULLRESYNC"), Some(replid), Some(offset)) if replid.len() == MARK_LEN => {
                 let offset = offset.parse().map_err(|_| sync_error(format!("bad offset in '{answer}'")))?;
-                Ok(Psync::Full { replid: replid.to_owned(), offset })
+                Ok(PsyncReply::Full { replid: replid.to_owned(), offset })
             }
             (Some("-NOMASTERLINK" | "-LOADING"), ..) => Err(sync_error(format!(
                 "Master is currently unable to PSYNC but should be in the future: {answer}"
             ))),
             (Some("-ERR" | "-NOPERM"), ..) => {
                 log::notice(&format!("Master does not support PSYNC or is in error state (reply: {answer})"));
-                Ok(Psync::Unsupported)
+                Ok(PsyncReply::Unsupported)
             }
             _ => Err(sync_error(format!("Unexpected reply to PSYNC from master: {answer}"))),
         }

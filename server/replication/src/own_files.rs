@@ -16,7 +16,7 @@ use threads::ExclusiveProof;
 
 /// The facts that decide whether a node preserves its files before a sync.
 #[derive(Clone, Copy)]
-struct BeforeSync {
+struct PreSyncState {
     loaded: LoadedFiles,
     start: FileOrigin,
     master: MasterData,
@@ -39,7 +39,7 @@ enum MasterData {
 
 /// Why a node preserves its files.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Reason {
+enum PreserveReason {
     ReplacedFiles,
     /// The files match no recorded replication history. An operator may have imported them, or the node crashed before
     /// recording them.
@@ -48,41 +48,41 @@ enum Reason {
     Superseded,
 }
 
-impl BeforeSync {
-    fn reason_to_keep(self) -> Option<Reason> {
+impl PreSyncState {
+    fn reason_to_keep(self) -> Option<PreserveReason> {
         let is_continued = self.master == MasterData::HasAllWrites;
         if is_continued && self.loaded.have_new_writes {
             // The master has the writes that this node made after loading its files, so it also has the data in those
             // files.
             None
         } else if matches!(self.start, FileOrigin::Replaced | FileOrigin::Restored) {
-            Some(Reason::ReplacedFiles)
+            Some(PreserveReason::ReplacedFiles)
         } else if self.loaded.are_foreign && (self.is_member || self.is_master_blank) {
-            Some(Reason::UnrecordedData)
+            Some(PreserveReason::UnrecordedData)
         } else if self.loaded.as_master {
-            Some(if is_continued { Reason::Superseded } else { Reason::UniqueWrites })
+            Some(if is_continued { PreserveReason::Superseded } else { PreserveReason::UniqueWrites })
         } else {
             (self.is_member && self.has_keys_of_shard && self.master == MasterData::LacksWrites)
-                .then_some(Reason::UniqueWrites)
+                .then_some(PreserveReason::UniqueWrites)
         }
     }
 }
 
-impl Reason {
+impl PreserveReason {
     fn text(self, master: &str) -> String {
         match self {
-            Reason::ReplacedFiles => format!(
+            PreserveReason::ReplacedFiles => format!(
                 "The data files of this node were replaced, but {master} is the master, and its dataset replaces them."
             ),
-            Reason::UnrecordedData => {
+            PreserveReason::UnrecordedData => {
                 format!(
                     "This node cannot tell whether its master {master} has the data that it loaded at startup."
                 )
             }
-            Reason::UniqueWrites => {
+            PreserveReason::UniqueWrites => {
                 format!("This node is discarding writes that its master {master} does not have.")
             }
-            Reason::Superseded => {
+            PreserveReason::Superseded => {
                 format!("The master {master} has a newer version of the dataset that this node has loaded.")
             }
         }
@@ -98,7 +98,7 @@ impl LinkAttempt<'_> {
         let has_common_term = own.terms.iter().any(|term| master.find(&term.replid).is_some());
         let is_member = replication.keeps_record() || replication.recorder.last.rules.is_some();
         let target = self.lock_target()?;
-        let facts = BeforeSync {
+        let facts = PreSyncState {
             loaded: target.loaded,
             start: own.start,
             master: match own.compare(master) {
@@ -119,8 +119,11 @@ impl LinkAttempt<'_> {
         if facts.master != MasterData::HasAllWrites {
             replication.disk.save_before_keeping();
         }
-        let retention =
-            if reason == Reason::Superseded { FileRetention::Superseded } else { FileRetention::Unique };
+        let retention = if reason == PreserveReason::Superseded {
+            FileRetention::Superseded
+        } else {
+            FileRetention::Unique
+        };
         let why = reason.text(&format!("{}:{}", self.master.host, self.master.port));
         let exclusive = self.enter_exclusive()?;
         match replication.set_files_aside(exclusive.proof(), retention, &why) {
@@ -187,7 +190,7 @@ impl Replication {
 
 #[cfg(test)]
 mod tests {
-    use super::Reason::*;
+    use super::PreserveReason::*;
     use super::*;
 
     #[test]
@@ -206,7 +209,7 @@ mod tests {
             ("foreign member as-master", [Some(UnrecordedData); 3]),
         ] {
             let has = |fact| facts.contains(fact);
-            let before = |master| BeforeSync {
+            let before = |master| PreSyncState {
                 loaded: LoadedFiles {
                     as_master: has("as-master"),
                     are_foreign: has("foreign"),

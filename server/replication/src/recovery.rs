@@ -17,15 +17,15 @@ const AGE_PREFIX: &str = "recovered-ms-ago=";
 
 /// The recoveries of this process. Times are from [`clock::steady_ms`].
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Recoveries {
+pub(crate) struct RecoveryState {
     started_ms: i64,
     has_marker: bool,
     last_command_ms: Option<i64>,
 }
 
-impl Recoveries {
-    pub(crate) fn at_startup() -> Recoveries {
-        Recoveries { started_ms: clock::steady_ms(), ..Recoveries::default() }
+impl RecoveryState {
+    pub(crate) fn at_startup() -> RecoveryState {
+        RecoveryState { started_ms: clock::steady_ms(), ..RecoveryState::default() }
     }
 }
 
@@ -67,7 +67,7 @@ impl Replication {
 
     /// Returns the text that this node appends to its reply to REPLCONF HISTORY.
     pub(crate) fn recovery_age_text(&self) -> String {
-        let Recoveries { started_ms, has_marker, last_command_ms } = self.target.lock().recoveries;
+        let RecoveryState { started_ms, has_marker, last_command_ms } = self.target.lock().recoveries;
         let last_ms = last_command_ms.or(has_marker.then_some(started_ms));
         last_ms.map_or(String::new(), |at_ms| format!(" {AGE_PREFIX}{}", clock::steady_ms() - at_ms))
     }

@@ -2,7 +2,7 @@
 
 use crate::record::{ADDRESSES_MAX, RestartRecord};
 use crate::recorder::LoadedFiles;
-use crate::recovery::Recoveries;
+use crate::recovery::RecoveryState;
 use crate::replica::STOP_MARK;
 use crate::{LinkState, Replication};
 use cluster_bus::{DatasetOrigin, Failover, Failovers, MasterLink};
@@ -67,7 +67,7 @@ pub(crate) struct ReplicationTarget {
     pub served_ms: Option<i64>,
     pub linked_ms: Option<i64>,
     pub loaded: LoadedFiles,
-    pub recoveries: Recoveries,
+    pub recoveries: RecoveryState,
     /// The data files have already been set aside for the upcoming sync.
     pub has_kept_files: bool,
     /// The master's address has changed since the link was established.
@@ -116,7 +116,7 @@ impl ReplicationTarget {
             was_master: last.was_master,
             former_peers,
             overruled,
-            recoveries: Recoveries::at_startup(),
+            recoveries: RecoveryState::at_startup(),
             ..ReplicationTarget::default()
         }
     }

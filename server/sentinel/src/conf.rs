@@ -15,12 +15,12 @@ pub struct ConfError {
     /// The line number, starting at 1.
     pub line: usize,
     pub text: String,
-    pub problem: Problem,
+    pub problem: ConfErrorKind,
 }
 
 /// The kind of error in a line. `Display` produces the same message as Redis.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Problem {
+pub enum ConfErrorKind {
     UnbalancedQuotes,
     NotText,
     Unrecognized,
@@ -45,40 +45,46 @@ pub enum Problem {
     CrashDetection,
 }
 
-impl fmt::Display for Problem {
+impl fmt::Display for ConfErrorKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Problem::UnbalancedQuotes => "Unbalanced quotes in configuration line",
-            Problem::NotText => "The line is not valid UTF-8",
-            Problem::Unrecognized => "Unrecognized sentinel configuration statement.",
-            Problem::UnknownMaster => "No such master with specified name.",
-            Problem::DuplicateMaster => "Duplicate master name.",
-            Problem::DuplicateSentinel => "Duplicate runid for sentinel.",
-            Problem::DuplicateRename => "Same command renamed multiple times with rename-command.",
-            Problem::Quorum => "Quorum must be 1 or greater.",
-            Problem::Port => "Invalid port number.",
-            Problem::Host => "Can't resolve instance hostname.",
-            Problem::Id => "Malformed Sentinel id in myid option.",
-            Problem::NotPositive => "negative or zero time parameter.",
-            Problem::Negative => "negative time parameter.",
-            Problem::NotificationScript => "Notification script seems non existing or non executable.",
-            Problem::ReconfigScript => "Client reconfiguration script seems non existing or non executable.",
-            Problem::DenyScriptsReconfig => "Please specify yes or no for the deny-scripts-reconfig options.",
-            Problem::ResolveHostnames => "Please specify yes or no for the resolve-hostnames option.",
-            Problem::AnnounceHostnames => "Please specify yes or no for the announce-hostnames option.",
-            Problem::TlsVerifyHostnames => "Please specify yes or no for the tls-verify-hostnames option.",
-            Problem::CrashDetection => "Please specify yes or no for the crash-detection option.",
+            ConfErrorKind::UnbalancedQuotes => "Unbalanced quotes in configuration line",
+            ConfErrorKind::NotText => "The line is not valid UTF-8",
+            ConfErrorKind::Unrecognized => "Unrecognized sentinel configuration statement.",
+            ConfErrorKind::UnknownMaster => "No such master with specified name.",
+            ConfErrorKind::DuplicateMaster => "Duplicate master name.",
+            ConfErrorKind::DuplicateSentinel => "Duplicate runid for sentinel.",
+            ConfErrorKind::DuplicateRename => "Same command renamed multiple times with rename-command.",
+            ConfErrorKind::Quorum => "Quorum must be 1 or greater.",
+            ConfErrorKind::Port => "Invalid port number.",
+            ConfErrorKind::Host => "Can't resolve instance hostname.",
+            ConfErrorKind::Id => "Malformed Sentinel id in myid option.",
+            ConfErrorKind::NotPositive => "negative or zero time parameter.",
+            ConfErrorKind::Negative => "negative time parameter.",
+            ConfErrorKind::NotificationScript => "Notification script seems non existing or non executable.",
+            ConfErrorKind::ReconfigScript => {
+                "Client reconfiguration script seems non existing or non executable."
+            }
+            ConfErrorKind::DenyScriptsReconfig => {
+                "Please specify yes or no for the deny-scripts-reconfig options."
+            }
+            ConfErrorKind::ResolveHostnames => "Please specify yes or no for the resolve-hostnames option.",
+            ConfErrorKind::AnnounceHostnames => "Please specify yes or no for the announce-hostnames option.",
+            ConfErrorKind::TlsVerifyHostnames => {
+                "Please specify yes or no for the tls-verify-hostnames option."
+            }
+            ConfErrorKind::CrashDetection => "Please specify yes or no for the crash-detection option.",
         })
     }
 }
 
-impl std::error::Error for Problem {}
+impl std::error::Error for ConfErrorKind {}
 
 /// A directive that applies to all masters: `sentinel NAME VALUE`.
 struct GlobalRow {
     name: &'static str,
     description: &'static str,
-    read: fn(&mut GlobalOptions, &str) -> Result<(), Problem>,
+    read: fn(&mut GlobalOptions, &str) -> Result<(), ConfErrorKind>,
     /// Returns the value as text, or `None` if it is not set.
     show: fn(&GlobalOptions) -> Option<String>,
     /// The default value, which a rewrite does not add to the file.
@@ -89,28 +95,28 @@ const GLOBAL: [GlobalRow; 8] = [
     GlobalRow {
         name: "deny-scripts-reconfig",
         description: "Whether SENTINEL SET refuses to change script paths.",
-        read: |o, v| yes_or_no(&mut o.deny_scripts_reconfig, v, Problem::DenyScriptsReconfig),
+        read: |o, v| yes_or_no(&mut o.deny_scripts_reconfig, v, ConfErrorKind::DenyScriptsReconfig),
         show: |o| Some(yes_no(o.deny_scripts_reconfig)),
         default: "yes",
     },
     GlobalRow {
         name: "resolve-hostnames",
         description: "Whether addresses can be hostnames.",
-        read: |o, v| yes_or_no(&mut o.resolve_hostnames, v, Problem::ResolveHostnames),
+        read: |o, v| yes_or_no(&mut o.resolve_hostnames, v, ConfErrorKind::ResolveHostnames),
         show: |o| Some(yes_no(o.resolve_hostnames)),
         default: "no",
     },
     GlobalRow {
         name: "announce-hostnames",
         description: "Whether to advertise hostnames instead of IP addresses to clients and replicas.",
-        read: |o, v| yes_or_no(&mut o.announce_hostnames, v, Problem::AnnounceHostnames),
+        read: |o, v| yes_or_no(&mut o.announce_hostnames, v, ConfErrorKind::AnnounceHostnames),
         show: |o| Some(yes_no(o.announce_hostnames)),
         default: "no",
     },
     GlobalRow {
         name: "tls-verify-hostnames",
         description: "Whether a peer's certificate must match the host to which this Sentinel connects.",
-        read: |o, v| yes_or_no(&mut o.tls_verify_hostnames, v, Problem::TlsVerifyHostnames),
+        read: |o, v| yes_or_no(&mut o.tls_verify_hostnames, v, ConfErrorKind::TlsVerifyHostnames),
         show: |o| Some(yes_no(o.tls_verify_hostnames)),
         default: "no",
     },
@@ -151,7 +157,7 @@ const GLOBAL: [GlobalRow; 8] = [
 struct MasterRow {
     name: &'static str,
     description: &'static str,
-    read: fn(&mut MasterOptions, &str) -> Result<(), Problem>,
+    read: fn(&mut MasterOptions, &str) -> Result<(), ConfErrorKind>,
     /// Returns the value as text, or `None` if it is not set.
     show: fn(&MasterOptions) -> Option<String>,
 }
@@ -218,7 +224,7 @@ const PER_MASTER: [MasterRow; 9] = [
         description: "How many milliseconds a restarted master has to start serving again. 0 disables the check.",
         read: |o, v| {
             o.reboot_down_after_ms = number(v);
-            if o.reboot_down_after_ms < 0 { Err(Problem::Negative) } else { Ok(()) }
+            if o.reboot_down_after_ms < 0 { Err(ConfErrorKind::Negative) } else { Ok(()) }
         },
         show: |o| Some(o.reboot_down_after_ms.to_string()),
     },
@@ -226,7 +232,7 @@ const PER_MASTER: [MasterRow; 9] = [
     MasterRow {
         name: "crash-detection",
         description: "Whether to fail over early when a master's process has exited. Only in Balas.",
-        read: |o, v| yes_or_no(&mut o.crash_detection, v, Problem::CrashDetection),
+        read: |o, v| yes_or_no(&mut o.crash_detection, v, ConfErrorKind::CrashDetection),
         show: |o| Some(yes_no(o.crash_detection)),
     },
 ];
@@ -264,7 +270,7 @@ impl GlobalOptions {
     }
 
     /// Changes a setting by its name in sentinel.conf. Returns `None` if there is no such setting.
-    pub fn set(&mut self, name: &str, value: &str) -> Option<Result<(), Problem>> {
+    pub fn set(&mut self, name: &str, value: &str) -> Option<Result<(), ConfErrorKind>> {
         GLOBAL.iter().find(|row| row.name == name).map(|row| (row.read)(self, value))
     }
 }
@@ -284,7 +290,7 @@ pub(crate) fn set_master_option(
     options: &mut MasterOptions,
     name: &str,
     value: &str,
-) -> Option<Result<(), Problem>> {
+) -> Option<Result<(), ConfErrorKind>> {
     PER_MASTER.iter().find(|row| row.name == name).map(|row| (row.read)(options, value))
 }
 
@@ -292,7 +298,7 @@ fn yes_no(value: bool) -> String {
     if value { "yes" } else { "no" }.to_owned()
 }
 
-fn yes_or_no(option: &mut bool, value: &str, problem: Problem) -> Result<(), Problem> {
+fn yes_or_no(option: &mut bool, value: &str, problem: ConfErrorKind) -> Result<(), ConfErrorKind> {
     *option = match value.to_ascii_lowercase().as_str() {
         "yes" => true,
         "no" => false,
@@ -301,14 +307,14 @@ fn yes_or_no(option: &mut bool, value: &str, problem: Problem) -> Result<(), Pro
     Ok(())
 }
 
-fn set_text(option: &mut Option<String>, value: &str) -> Result<(), Problem> {
+fn set_text(option: &mut Option<String>, value: &str) -> Result<(), ConfErrorKind> {
     *option = Some(value.to_owned()).filter(|value| !value.is_empty());
     Ok(())
 }
 
-fn positive(option: &mut i64, value: &str) -> Result<(), Problem> {
+fn positive(option: &mut i64, value: &str) -> Result<(), ConfErrorKind> {
     *option = number(value);
-    if *option <= 0 { Err(Problem::NotPositive) } else { Ok(()) }
+    if *option <= 0 { Err(ConfErrorKind::NotPositive) } else { Ok(()) }
 }
 
 /// Parses a word's leading integer, and ignores the rest. As in Redis, returns 0 if there is none.
@@ -326,7 +332,7 @@ struct Statement {
 }
 
 impl Statement {
-    fn error(&self, problem: Problem) -> ConfError {
+    fn error(&self, problem: ConfErrorKind) -> ConfError {
         ConfError { line: self.line, text: self.text.clone(), problem }
     }
 
@@ -379,7 +385,7 @@ impl Conf {
         Ok(conf)
     }
 
-    fn apply(&mut self, words: &[&str], is_executable: &dyn Fn(&str) -> bool) -> Result<(), Problem> {
+    fn apply(&mut self, words: &[&str], is_executable: &dyn Fn(&str) -> bool) -> Result<(), ConfErrorKind> {
         let name = directive_name(words[0]);
         if let (Some(row), [_, value]) = (GLOBAL.iter().find(|row| row.name == name), words) {
             return (row.read)(&mut self.options, value);
@@ -387,22 +393,26 @@ impl Conf {
         if let (Some(row), [_, master, value]) = (PER_MASTER.iter().find(|row| row.name == name), words) {
             let options = &mut self.master(master)?.options;
             match row.name {
-                "notification-script" if !is_executable(value) => return Err(Problem::NotificationScript),
-                "client-reconfig-script" if !is_executable(value) => return Err(Problem::ReconfigScript),
+                "notification-script" if !is_executable(value) => {
+                    return Err(ConfErrorKind::NotificationScript);
+                }
+                "client-reconfig-script" if !is_executable(value) => {
+                    return Err(ConfErrorKind::ReconfigScript);
+                }
                 _ => return (row.read)(options, value),
             }
         }
         let resolve = self.options.resolve_hostnames;
         match (name.as_str(), &words[1..]) {
             ("myid", [id]) if id.len() == 40 => self.my_id = Some((*id).to_owned()),
-            ("myid", [_]) => return Err(Problem::Id),
+            ("myid", [_]) => return Err(ConfErrorKind::Id),
             ("current-epoch", [epoch]) => self.current_epoch = self.current_epoch.max(epoch_of(epoch)),
             ("monitor", [name, host, port, quorum]) => {
                 let quorum = usize::try_from(number(quorum)).ok().filter(|quorum| *quorum > 0);
-                let quorum = quorum.ok_or(Problem::Quorum)?;
+                let quorum = quorum.ok_or(ConfErrorKind::Quorum)?;
                 let address = address_of(host, port, resolve)?;
                 if self.masters.iter().any(|master| master.name == *name) {
-                    return Err(Problem::DuplicateMaster);
+                    return Err(ConfErrorKind::DuplicateMaster);
                 }
                 self.masters.push(MasterConf::new(*name, address, quorum));
             }
@@ -426,7 +436,7 @@ impl Conf {
                 let master = self.master(master)?;
                 let address = address_of(host, port, resolve)?;
                 if master.sentinels.insert((*id).to_owned(), address).is_some() {
-                    return Err(Problem::DuplicateSentinel);
+                    return Err(ConfErrorKind::DuplicateSentinel);
                 }
             }
             // The format of old versions, which had no IDs.
@@ -434,16 +444,16 @@ impl Conf {
             ("rename-command", [master, old, new]) => {
                 let renamed = &mut self.master(master)?.options.renamed_commands;
                 if renamed.insert(old.to_ascii_uppercase(), (*new).to_owned()).is_some() {
-                    return Err(Problem::DuplicateRename);
+                    return Err(ConfErrorKind::DuplicateRename);
                 }
             }
-            _ => return Err(Problem::Unrecognized),
+            _ => return Err(ConfErrorKind::Unrecognized),
         }
         Ok(())
     }
 
-    fn master(&mut self, name: &str) -> Result<&mut MasterConf, Problem> {
-        self.masters.iter_mut().find(|master| master.name == name).ok_or(Problem::UnknownMaster)
+    fn master(&mut self, name: &str) -> Result<&mut MasterConf, ConfErrorKind> {
+        self.masters.iter_mut().find(|master| master.name == name).ok_or(ConfErrorKind::UnknownMaster)
     }
 
     /// Returns the new content of sentinel.conf. Preserves the comments, line order and server directives of the `old`
@@ -481,11 +491,11 @@ fn epoch_of(word: &str) -> u64 {
     word[..length].parse().unwrap_or_default()
 }
 
-fn address_of(host: &str, port: &str, resolve_hostnames: bool) -> Result<Address, Problem> {
-    let port = u16::try_from(number(port)).map_err(|_| Problem::Port)?;
+fn address_of(host: &str, port: &str, resolve_hostnames: bool) -> Result<Address, ConfErrorKind> {
+    let port = u16::try_from(number(port)).map_err(|_| ConfErrorKind::Port)?;
     let address = Address::new(host, port);
     if !resolve_hostnames && address.has_name() {
-        return Err(Problem::Host);
+        return Err(ConfErrorKind::Host);
     }
     Ok(address)
 }
@@ -494,9 +504,9 @@ fn is_sentinel_line(line: &str) -> bool {
     line.split_ascii_whitespace().next().is_some_and(|word| word.eq_ignore_ascii_case("sentinel"))
 }
 
-fn words_of(line: &str) -> Result<Vec<String>, Problem> {
-    let words = protocol::request::split_quoted(line.as_bytes()).ok_or(Problem::UnbalancedQuotes)?;
-    let text = |word: &[u8]| String::from_utf8(word.to_vec()).map_err(|_| Problem::NotText);
+fn words_of(line: &str) -> Result<Vec<String>, ConfErrorKind> {
+    let words = protocol::request::split_quoted(line.as_bytes()).ok_or(ConfErrorKind::UnbalancedQuotes)?;
+    let text = |word: &[u8]| String::from_utf8(word.to_vec()).map_err(|_| ConfErrorKind::NotText);
     words.as_argv().iter().map(text).collect()
 }
 
@@ -679,19 +689,19 @@ sentinel current-epoch 0
     #[test]
     fn errors_name_the_line() {
         let cases = [
-            ("sentinel monitor m 10.0.0.1 6379 0", Problem::Quorum),
-            ("sentinel monitor m 10.0.0.1 70000 1", Problem::Port),
-            ("sentinel monitor m example.org 6379 1", Problem::Host),
-            ("sentinel monitor m 10.0.0.1 6379", Problem::Unrecognized),
-            ("sentinel monitor first 10.0.0.1 6379 1", Problem::DuplicateMaster),
-            ("sentinel failover-timeout other 10", Problem::UnknownMaster),
-            ("sentinel failover-timeout first 0", Problem::NotPositive),
-            ("sentinel notification-script first /none", Problem::NotificationScript),
-            ("sentinel client-reconfig-script first /none", Problem::ReconfigScript),
-            ("sentinel resolve-hostnames maybe", Problem::ResolveHostnames),
-            ("sentinel myid 123", Problem::Id),
-            ("sentinel auth-pass first \"a", Problem::UnbalancedQuotes),
-            ("sentinel nonsense", Problem::Unrecognized),
+            ("sentinel monitor m 10.0.0.1 6379 0", ConfErrorKind::Quorum),
+            ("sentinel monitor m 10.0.0.1 70000 1", ConfErrorKind::Port),
+            ("sentinel monitor m example.org 6379 1", ConfErrorKind::Host),
+            ("sentinel monitor m 10.0.0.1 6379", ConfErrorKind::Unrecognized),
+            ("sentinel monitor first 10.0.0.1 6379 1", ConfErrorKind::DuplicateMaster),
+            ("sentinel failover-timeout other 10", ConfErrorKind::UnknownMaster),
+            ("sentinel failover-timeout first 0", ConfErrorKind::NotPositive),
+            ("sentinel notification-script first /none", ConfErrorKind::NotificationScript),
+            ("sentinel client-reconfig-script first /none", ConfErrorKind::ReconfigScript),
+            ("sentinel resolve-hostnames maybe", ConfErrorKind::ResolveHostnames),
+            ("sentinel myid 123", ConfErrorKind::Id),
+            ("sentinel auth-pass first \"a", ConfErrorKind::UnbalancedQuotes),
+            ("sentinel nonsense", ConfErrorKind::Unrecognized),
         ];
         for (line, problem) in cases {
             let text = format!("port 1\nsentinel monitor first 10.0.0.1 6379 1\n  {line}\n");

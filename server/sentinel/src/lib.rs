@@ -29,7 +29,7 @@ mod scripts;
 pub mod sim;
 
 pub use address::Address;
-pub use conf::{ConfError, Directive, Problem};
+pub use conf::{ConfError, ConfErrorKind, Directive};
 pub use hello::Hello;
 pub use hosts::Hosts;
 pub use info::{Info, Role};

@@ -24,7 +24,7 @@ const RECENT_SECONDS: usize = 8;
 /// A connection's memory usage in bytes. Buffers are measured by length, not capacity. As in Redis, a large argument is
 /// measured by the space reserved for it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Footprint {
+pub(crate) struct ConnMemoryUsage {
     /// The query buffer, without complete arguments.
     pub query: usize,
     /// The unused capacity of the query buffer.
@@ -40,8 +40,8 @@ pub(crate) struct Footprint {
     pub total: usize,
 }
 
-impl Footprint {
-    pub(crate) fn of(conn: &Conn) -> Footprint {
+impl ConnMemoryUsage {
+    pub(crate) fn of(conn: &Conn) -> ConnMemoryUsage {
         let read = conn.progress.as_ref().map_or(0, |progress| progress.parsed_len());
         let argv = conn.progress.as_ref().map_or(0, |progress| progress.argument_bytes());
         let (input, output) = (&conn.input, &conn.output);
@@ -54,25 +54,25 @@ impl Footprint {
             }
             None => Default::default(),
         };
-        Footprint {
+        ConnMemoryUsage {
             query: input.len().saturating_sub(read) + arriving,
             query_free: input.capacity() - input.len() + arriving_room - arriving,
             argv: argv + large_argv,
             output: output.len(),
             output_room: output.held_bytes(),
-            ..Footprint::default()
+            ..ConnMemoryUsage::default()
         }
         .with(&conn.session, input.len() + large_argv + arriving_room + output.held_bytes())
     }
 
     /// Returns the memory of a client whose command is running. `query` and `argv` are the sizes of the
     /// command and its arguments.
-    pub(crate) fn asking(session: &Session, query: usize, argv: usize) -> Footprint {
-        Footprint { query, argv, ..Footprint::default() }.with(session, query + argv)
+    pub(crate) fn asking(session: &Session, query: usize, argv: usize) -> ConnMemoryUsage {
+        ConnMemoryUsage { query, argv, ..ConnMemoryUsage::default() }.with(session, query + argv)
     }
 
     /// Adds the memory of the session.
-    fn with(self, session: &Session, buffers: usize) -> Footprint {
+    fn with(self, session: &Session, buffers: usize) -> ConnMemoryUsage {
         let queued = session.multi.as_ref().map_or(0, |multi| multi.memory_bytes());
         let multi = queued + session.watched.len() * NAME_BYTES;
         let listens = session
@@ -82,7 +82,7 @@ impl Footprint {
         let prefixes = session.tracking.as_ref().map_or(0, |options| options.prefixes.len());
         let names = (listens + prefixes) * NAME_BYTES;
         let total = size_of::<Conn>() + size_of::<Session>() + buffers + multi + names;
-        Footprint { multi, total, ..self }
+        ConnMemoryUsage { multi, total, ..self }
     }
 }
 
@@ -127,7 +127,7 @@ impl ClientMemory {
     /// so each account has a single writer.
     pub fn count(&self, thread: usize, conn: &mut Conn) {
         let counts = matches!(ClientType::of(&conn.session), ClientType::Normal | ClientType::Pubsub);
-        let bytes = if counts && !conn.is_closing() { Footprint::of(conn).total as u64 } else { 0 };
+        let bytes = if counts && !conn.is_closing() { ConnMemoryUsage::of(conn).total as u64 } else { 0 };
         self.recount(thread, conn, bytes);
     }
 
@@ -199,10 +199,10 @@ mod tests {
     #[test]
     fn watched_keys_count_as_memory_of_the_session() {
         let mut session = Session::new(1, String::new(), String::new(), 0);
-        let before = Footprint::asking(&session, 26, 10);
+        let before = ConnMemoryUsage::asking(&session, 26, 10);
         assert_eq!((before.query, before.argv, before.multi), (26, 10, 0));
         session.watched.push((0, Box::from(&b"key"[..])));
-        let after = Footprint::asking(&session, 26, 10);
+        let after = ConnMemoryUsage::asking(&session, 26, 10);
         assert_eq!((after.multi, after.total - before.total), (NAME_BYTES, NAME_BYTES));
     }
 }

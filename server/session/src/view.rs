@@ -1,6 +1,6 @@
 //! Information about connections for CLIENT LIST and similar commands.
 
-use crate::memory::Footprint;
+use crate::memory::ConnMemoryUsage;
 use crate::subscriptions::SubscriptionKind;
 use crate::{ClientType, Conn, Session, SessionFlags};
 use config::Identity;
@@ -12,12 +12,12 @@ pub struct ClientView<'a> {
     pub session: &'a Session,
     /// `None` for the client that runs the command.
     conn: Option<&'a Conn>,
-    held: Footprint,
+    held: ConnMemoryUsage,
 }
 
 impl<'a> ClientView<'a> {
     pub fn own(session: &'a Session) -> ClientView<'a> {
-        ClientView { session, conn: None, held: Footprint::asking(session, 0, 0) }
+        ClientView { session, conn: None, held: ConnMemoryUsage::asking(session, 0, 0) }
     }
 
     /// Returns the information about the client that runs the command `argv`.
@@ -25,11 +25,11 @@ impl<'a> ClientView<'a> {
         let mut query = Vec::new();
         protocol::reply::write_command(&mut query, argv.iter());
         let argv_bytes = argv.iter().map(<[u8]>::len).sum();
-        ClientView { session, conn: None, held: Footprint::asking(session, query.len(), argv_bytes) }
+        ClientView { session, conn: None, held: ConnMemoryUsage::asking(session, query.len(), argv_bytes) }
     }
 
     pub fn of(conn: &'a Conn) -> ClientView<'a> {
-        ClientView { session: &conn.session, conn: Some(conn), held: Footprint::of(conn) }
+        ClientView { session: &conn.session, conn: Some(conn), held: ConnMemoryUsage::of(conn) }
     }
 
     pub fn client_type(&self) -> ClientType {
@@ -67,7 +67,7 @@ impl<'a> ClientView<'a> {
             |space: SubscriptionKind| s.subscriptions.as_ref().map_or(0, |own| own.of(space).len());
         let events = if held.output > 0 { "rw" } else { "r" };
         let command = s.last_command.map_or("NULL", |command| &command.full_name);
-        let mut line = Line(out);
+        let mut line = LineWriter(out);
         line.number("id=", s.id);
         line.text(" addr=", &s.peer);
         line.text(" laddr=", &s.local);
@@ -142,9 +142,9 @@ impl<'a> ClientView<'a> {
 }
 
 /// Appends fields to a CLIENT LIST line. It avoids `format!` for speed, because CLIENT LIST blocks all other clients.
-struct Line<'a>(&'a mut String);
+struct LineWriter<'a>(&'a mut String);
 
-impl Line<'_> {
+impl LineWriter<'_> {
     fn text(&mut self, label: &str, value: &str) {
         self.0.push_str(label);
         self.0.push_str(value);

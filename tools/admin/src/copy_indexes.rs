@@ -11,7 +11,7 @@ use survey::Error;
 
 type Command = Vec<Vec<u8>>;
 
-struct Copier {
+struct IndexCopier {
     source: Client,
     target: Client,
     /// The description and commands of each step in the plan.
@@ -24,7 +24,7 @@ pub(crate) fn run(args: CopyIndexes) -> Result<(), Error> {
     let [source, target] = [args.source, args.target].map(|access| {
         Ok::<_, Error>(Client::discover_master(&access.address(), &args.login.auth_for(access, false)?)?)
     });
-    let mut copy = Copier {
+    let mut copy = IndexCopier {
         source: source?,
         target: target?,
         steps: Vec::new(),
@@ -77,7 +77,7 @@ fn resolve(client: &mut Client, alias: &[u8]) -> Result<Option<Vec<u8>>, Error> 
     Ok(info.and_then(|info| field(&info, "index_name")?.bytes().map(Vec::from)))
 }
 
-impl Copier {
+impl IndexCopier {
     fn plan(&mut self, aliases: &[String], dictionaries: &[String]) -> Result<(), Error> {
         let mut named = Vec::new();
         for alias in aliases {

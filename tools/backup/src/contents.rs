@@ -39,7 +39,7 @@ pub(crate) struct SlotUsage {
 
 /// A summary of an archive. Unless noted otherwise, fields cover only selected, unexpired keys.
 #[derive(Default)]
-pub(crate) struct Contents {
+pub(crate) struct ArchiveContents {
     pub keys: u64,
     /// The number of selected keys that have expired.
     pub expired_keys: u64,
@@ -71,9 +71,10 @@ pub(crate) struct Contents {
     empty: BTreeSet<Position>,
 }
 
-impl Contents {
-    pub(crate) fn verify(archive: &Archive, selection: &Selection) -> Result<Contents, Error> {
-        let mut contents = Contents { slots: vec![SlotUsage::default(); SLOT_COUNT], ..Contents::default() };
+impl ArchiveContents {
+    pub(crate) fn verify(archive: &Archive, selection: &Selection) -> Result<ArchiveContents, Error> {
+        let mut contents =
+            ArchiveContents { slots: vec![SlotUsage::default(); SLOT_COUNT], ..ArchiveContents::default() };
         let bar = progress::of_bytes("verifying", archive.bytes());
         for (number, file) in archive.files.iter().enumerate() {
             contents.add_file(number, file, selection, &bar)?;

@@ -37,20 +37,20 @@ pub(crate) struct Shard {
     pub slots: Vec<SlotRange>,
 }
 
-pub(crate) struct Layout {
+pub(crate) struct ShardLayout {
     /// The masters that own slots, sorted by their first slot.
     pub shards: Vec<Shard>,
     /// The CLUSTER NODES output that `shards` was derived from.
     pub view: Option<View>,
 }
 
-impl Layout {
-    fn of_server(master: Address) -> Layout {
-        Layout { shards: vec![Shard { master, slots: vec![ALL_SLOTS] }], view: None }
+impl ShardLayout {
+    fn of_server(master: Address) -> ShardLayout {
+        ShardLayout { shards: vec![Shard { master, slots: vec![ALL_SLOTS] }], view: None }
     }
 
     /// Reads a cluster's layout. Later connections verify that each address still leads to the same node.
-    fn of_cluster(client: &mut Client, auth: &Auth) -> Result<Layout, Error> {
+    fn of_cluster(client: &mut Client, auth: &Auth) -> Result<ShardLayout, Error> {
         let mut view = view_of(client)?;
         // A node may not be reachable at the address that it announces.
         for node in view.nodes.iter_mut().filter(|node| node.is("myself")) {
@@ -63,7 +63,7 @@ impl Layout {
         let mut shards: Vec<Shard> =
             masters.map(|node| Shard { master: node.address.clone(), slots: node.slots.clone() }).collect();
         shards.sort_by_key(|shard| shard.slots[0]);
-        Ok(Layout { shards, view: Some(view) })
+        Ok(ShardLayout { shards, view: Some(view) })
     }
 }
 
@@ -119,7 +119,7 @@ impl Deployment {
         &self.logins.servers
     }
 
-    pub(crate) fn layout(&mut self) -> Result<Layout, Error> {
+    pub(crate) fn layout(&mut self) -> Result<ShardLayout, Error> {
         match self.kind {
             Kind::Server => self.server_layout(),
             Kind::Sentinel => self.monitored_layout(),
@@ -131,7 +131,7 @@ impl Deployment {
     /// the original seed covers.
     pub(crate) fn enter_cluster(&mut self) -> Result<Vec<SlotRange>, Error> {
         if self.kind == Kind::Sentinel
-            && let Layout { mut shards, view: Some(_) } = self.monitored_layout()?
+            && let ShardLayout { mut shards, view: Some(_) } = self.monitored_layout()?
             && let Some(shard) = shards.pop()
         {
             (self.seed, self.kind) = (shard.master, Kind::Cluster);
@@ -142,7 +142,7 @@ impl Deployment {
 
     /// Returns the layout of a standalone server. Tolerates a restart, or a failover behind a proxy, but rejects an
     /// unrelated server, because the plan was not made for it.
-    fn server_layout(&mut self) -> Result<Layout, Error> {
+    fn server_layout(&mut self) -> Result<ShardLayout, Error> {
         let info = Client::discover_master(&self.seed, self.auth())?.info()?;
         if let Some((last, age)) = &self.server {
             let has_restarted = info.number("uptime_in_seconds") <= Some(age.elapsed_ms() / 1000 + 1);
@@ -158,19 +158,19 @@ impl Deployment {
             }
         }
         self.server = Some((info, Stopwatch::start()));
-        Ok(Layout::of_server(self.seed.clone()))
+        Ok(ShardLayout::of_server(self.seed.clone()))
     }
 
     /// Returns the layout of a Sentinel-monitored master, which may be one shard of a cluster.
-    fn monitored_layout(&self) -> Result<Layout, Error> {
+    fn monitored_layout(&self) -> Result<ShardLayout, Error> {
         let master = address_of(&self.monitored_master()?);
         let mut client = discover(&master, self.auth())?;
         let info = client.info()?;
         if !info.is_in_cluster() {
-            return Ok(Layout::of_server(master));
+            return Ok(ShardLayout::of_server(master));
         }
         check_is_master(&master, &info)?;
-        let mut layout = Layout::of_cluster(&mut client, self.auth())?;
+        let mut layout = ShardLayout::of_cluster(&mut client, self.auth())?;
         layout.shards.retain(|shard| shard.master == master);
         if layout.shards.is_empty() { Err(Error::not_ready(&master, "has no slots")) } else { Ok(layout) }
     }
@@ -205,9 +205,9 @@ impl Deployment {
         })
     }
 
-    fn cluster_layout(&mut self) -> Result<Layout, Error> {
+    fn cluster_layout(&mut self) -> Result<ShardLayout, Error> {
         let ask = |address: &Address| {
-            let layout = Layout::of_cluster(&mut Client::open(address, self.auth())?, self.auth())?;
+            let layout = ShardLayout::of_cluster(&mut Client::open(address, self.auth())?, self.auth())?;
             if layout.shards.is_empty() {
                 return Err(Error::Usage(format!("the cluster of {address} has no master with slots")));
             }

@@ -41,7 +41,7 @@ use crate::args::{AccessOptions, Backup};
 use archive::Archive;
 use common::print_line;
 use common::progress::counted;
-use contents::Contents;
+use contents::ArchiveContents;
 use protocol::slot_set::SlotSet;
 use records::Selection;
 use std::path::Path;
@@ -95,7 +95,7 @@ fn verify(directory: &Location, is_json: bool) -> Result<(), Error> {
         print_line!("{}", archive.description());
     }
     let all = Selection { db: None, slots: SlotSet::all(), pattern: None, now_ms: timeout::unix_ms() };
-    let contents = Contents::verify(&archive, &all)?;
+    let contents = ArchiveContents::verify(&archive, &all)?;
     if let Some(manifest) = archive.manifest.as_ref().filter(|manifest| manifest.lacks_slots()) {
         let missing = protocol::SLOT_COUNT - manifest.slot_count;
         return Err(Error::Unhealthy(format!(

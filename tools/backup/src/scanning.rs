@@ -3,7 +3,7 @@
 //! A scan returns every key that exists for its whole duration, provided that the same process answers throughout. In a
 //! cluster, the caller must also verify that no slot has moved.
 
-use crate::deployment::{Layout, Shard};
+use crate::deployment::{Shard, ShardLayout};
 use client::{Address, Auth, Client, Info, MasterLink, Value};
 use protocol::slot_set::SlotSet;
 use records::{KeyReader, RateLimiter};
@@ -33,7 +33,7 @@ pub(crate) struct Node {
 }
 
 /// The inner error is the reply of a node that refuses the command.
-pub(crate) type Listing<T> = Result<Result<T, Error>, Error>;
+pub(crate) type CommandResult<T> = Result<Result<T, Error>, Error>;
 
 impl Node {
     /// Connects to a shard's master. The IO timeout is at least `wait_s` seconds, because DUMP can be slow for a large
@@ -120,7 +120,7 @@ impl Node {
         Ok(all.find(|&db| only.is_none_or(|only| only == db) && self.begun.insert(db)))
     }
 
-    fn ask(&mut self, command: &[&[u8]]) -> Listing<Value> {
+    fn ask(&mut self, command: &[&[u8]]) -> CommandResult<Value> {
         match self.reader.client.request(command) {
             Err(error) if error.cause.is_unavailable() => Ok(Err(error.into())),
             reply => Ok(Ok(reply?)),
@@ -128,7 +128,7 @@ impl Node {
     }
 
     /// Returns the code of each function library by its name.
-    pub(crate) fn libraries(&mut self) -> Listing<BTreeMap<Vec<u8>, Vec<u8>>> {
+    pub(crate) fn libraries(&mut self) -> CommandResult<BTreeMap<Vec<u8>, Vec<u8>>> {
         let reply = self.ask(&[b"FUNCTION", b"LIST", b"WITHCODE"])?;
         Ok(match (reply, self.info.number("number_of_libraries")) {
             (Ok(reply), _) => Ok(client::libraries(&reply)),
@@ -139,7 +139,7 @@ impl Node {
     }
 
     /// Returns the names of the search indexes of database 0.
-    pub(crate) fn index_names(&mut self) -> Listing<Vec<Vec<u8>>> {
+    pub(crate) fn index_names(&mut self) -> CommandResult<Vec<Vec<u8>>> {
         self.reader.select(0)?;
         let refusal = match self.ask(&[b"FT._LIST"])? {
             Ok(names) => {
@@ -158,7 +158,7 @@ impl Node {
         Ok(if has_none { Ok(Vec::new()) } else { Err(refusal) })
     }
 
-    pub(crate) fn index_info(&mut self, name: &[u8]) -> Listing<Value> {
+    pub(crate) fn index_info(&mut self, name: &[u8]) -> CommandResult<Value> {
         match self.reader.client.request(&[b"FT.INFO", name]).map_err(Error::from) {
             Err(error) if error.is_reply() && !error.is_temporary() => Ok(Err(error)),
             reply => reply.map(Ok),
@@ -196,7 +196,7 @@ pub(crate) fn in_few_threads<T: Send, S: Default + Send>(
 }
 
 /// Fails unless the nodes that were scanned are still the masters of the same slots.
-pub(crate) fn check_layout(nodes: &[Node], layout: &Layout, seed: &Address) -> Result<(), Error> {
+pub(crate) fn check_layout(nodes: &[Node], layout: &ShardLayout, seed: &Address) -> Result<(), Error> {
     let is_same = |(node, shard): (&Node, &Shard)| {
         *node.address() == shard.master && node.slots == SlotSet::of(shard.slots.iter().copied())
     };

@@ -147,7 +147,7 @@ struct MigrationEndpoints<'a> {
 }
 
 /// The keys of one MIGRATE, with the position of their slot in the list of slots.
-type Group = (usize, Vec<Vec<u8>>);
+type MigrateBatch = (usize, Vec<Vec<u8>>);
 
 impl KeyMover {
     pub fn new(cluster: &mut Cluster, source: usize, target: usize, options: KeyOptions) -> KeyMover {
@@ -195,7 +195,7 @@ impl KeyMover {
     }
 
     /// Chooses the keys for the next round. Returns an empty list if the slots are empty.
-    fn next_round(&self, source: &mut Member, slots: &[u16]) -> Result<Vec<Group>, Error> {
+    fn next_round(&self, source: &mut Member, slots: &[u16]) -> Result<Vec<MigrateBatch>, Error> {
         let mut room = self.round_keys as u64;
         let mut wanted = Vec::new();
         for (at, count) in count_in(source, slots)?.into_iter().enumerate() {
@@ -215,7 +215,8 @@ impl KeyMover {
         keys.truncate(fitting(source, &keys)?);
         // Start with an empty group, so that the caller continues even if these slots were emptied after being counted.
         // Later slots may still have keys.
-        let mut groups: Vec<Group> = wanted.first().map(|(at, _)| (*at, Vec::new())).into_iter().collect();
+        let mut groups: Vec<MigrateBatch> =
+            wanted.first().map(|(at, _)| (*at, Vec::new())).into_iter().collect();
         for (at, key) in keys {
             match groups.last_mut() {
                 Some((last, group)) if *last == at && group.len() < self.options.keys_per_command => {
@@ -230,7 +231,7 @@ impl KeyMover {
     fn run_round(
         &mut self,
         sides: &mut MigrationEndpoints<'_>,
-        groups: &[Group],
+        groups: &[MigrateBatch],
         observer: Observer<'_>,
     ) -> Result<(), Error> {
         let groups: Vec<&[Vec<u8>]> =

@@ -19,7 +19,7 @@ pub type SlotFlow<'s> = (usize, usize, &'s [u16]);
 
 /// A target that may have less free memory than its new keys need.
 pub struct MemoryShortage {
-    memory: Memory,
+    memory: NodeMemory,
     /// The memory usage of each incoming slot.
     slots: BTreeMap<u16, u64>,
     /// The incoming bytes that the target's policy cannot evict.
@@ -27,7 +27,7 @@ pub struct MemoryShortage {
 }
 
 /// What INFO says about the memory of a node.
-struct Memory {
+struct NodeMemory {
     policy: String,
     /// `u64::MAX` without a limit.
     free_bytes: u64,
@@ -39,9 +39,9 @@ struct Memory {
     plain_factor: f64,
 }
 
-impl Memory {
+impl NodeMemory {
     /// Reads a node's memory state. `evicted_by` overrides the node's own eviction policy.
-    fn of(member: &mut Member, evicted_by: Option<&str>) -> Result<Memory, Error> {
+    fn of(member: &mut Member, evicted_by: Option<&str>) -> Result<NodeMemory, Error> {
         let info = Info::parse(&member.request(&["INFO"])?.text());
         let number = |name| info.number(name).unwrap_or(0);
         let used = info.counted_bytes();
@@ -60,7 +60,7 @@ impl Memory {
             true => load::volatile_bytes(member, &info)? as f64 / dataset_bytes.max(1) as f64,
             false => volatile_keys.min(1.0),
         };
-        Ok(Memory {
+        Ok(NodeMemory {
             policy,
             free_bytes: limits.min().map_or(u64::MAX, |limit| limit.saturating_sub(used)),
             dataset_bytes,
@@ -152,7 +152,7 @@ fn shortage(
     flows: &[SlotFlow<'_>],
     interrupt: &Interrupt,
 ) -> Result<Option<MemoryShortage>, Error> {
-    let memory = Memory::of(&mut cluster.members[target], None)?;
+    let memory = NodeMemory::of(&mut cluster.members[target], None)?;
     if memory.free_bytes == u64::MAX {
         return Ok(None);
     }
@@ -161,7 +161,7 @@ fn shortage(
         let source = &mut cluster.members[source];
         let mut bytes = load::memory_of_slots(source, slots, interrupt, |_| {})?;
         let policy = &shortage.memory.policy;
-        let of_source = Memory::of(source, Some(policy))?;
+        let of_source = NodeMemory::of(source, Some(policy))?;
         if !shortage.memory.compresses {
             bytes.iter_mut().for_each(|bytes| *bytes = (*bytes as f64 * of_source.plain_factor) as u64);
         }

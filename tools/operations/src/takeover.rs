@@ -1,7 +1,7 @@
 //! Finds the shards whose master is lost, and promotes their replicas without it.
 
 use crate::cluster::{Cluster, Member};
-use crate::plan::recovery::{self, Candidate, KnownSet, Link};
+use crate::plan::recovery::{self, Candidate, InSyncSetView, Link};
 use client::topology::Node;
 use client::{Info, Value};
 use common::approval::{Approval, Loss};
@@ -70,8 +70,8 @@ fn lost_masters(cluster: &Cluster) -> Vec<Node> {
 fn candidate(replica: &mut Member) -> Result<Candidate, Error> {
     let info = replica.client.info()?;
     let InSync { status, set: ids, .. } = InSync::of(&info);
-    let set =
-        (status != InSyncStatus::Off).then_some(KnownSet { is_member: status == InSyncStatus::Member, ids });
+    let set = (status != InSyncStatus::Off)
+        .then_some(InSyncSetView { is_member: status == InSyncStatus::Member, ids });
     Ok(Candidate::of(&replica.node, &info, set))
 }
 

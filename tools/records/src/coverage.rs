@@ -1,7 +1,7 @@
 //! Checks that a scan has found as many keys as the node counts. A proxy can omit keys, for example while it moves shards.
 
-use crate::monitor::Monitor;
-use crate::spill::{self, Spill};
+use crate::monitor::InfoMonitor;
+use crate::spill::{self, SpillBuffer};
 use client::{Client, Info, attribute};
 use survey::Error;
 use twox_hash::XxHash3_128;
@@ -9,10 +9,10 @@ use twox_hash::XxHash3_128;
 const ABSENT: &[u8] = &[0];
 
 /// The keys that the scan of one database has found.
-pub(crate) struct Coverage {
+pub(crate) struct ScanCoverage {
     db: u64,
     /// The hashes of the names. SCAN can return a name more than once.
-    names: Spill,
+    names: SpillBuffer,
     keys_before: u64,
     changes_before: u64,
 }
@@ -29,11 +29,15 @@ impl std::fmt::Display for Shortfall {
     }
 }
 
-impl Coverage {
+impl ScanCoverage {
     /// Requires: `db` is selected.
-    pub(crate) fn begin(db: u64, client: &mut Client, monitor: &mut Monitor) -> Result<Coverage, Error> {
+    pub(crate) fn begin(
+        db: u64,
+        client: &mut Client,
+        monitor: &mut InfoMonitor,
+    ) -> Result<ScanCoverage, Error> {
         let keys_before = count_keys(db, client, monitor)?;
-        Ok(Coverage { db, names: Spill::default(), keys_before, changes_before: monitor.changes })
+        Ok(ScanCoverage { db, names: SpillBuffer::default(), keys_before, changes_before: monitor.changes })
     }
 
     /// Records a name that SCAN has returned.
@@ -51,7 +55,7 @@ impl Coverage {
     pub(crate) fn finish(
         self,
         client: &mut Client,
-        monitor: &mut Monitor,
+        monitor: &mut InfoMonitor,
     ) -> Result<Option<Shortfall>, Error> {
         // Use the lower of the two counts, so that new keys do not look missing behind a proxy that reports no write
         // count.
@@ -71,7 +75,7 @@ impl Coverage {
 }
 
 /// Returns the number of keys in `db`, or 0 if the node does not report it.
-fn count_keys(db: u64, client: &mut Client, monitor: &mut Monitor) -> Result<u64, Error> {
+fn count_keys(db: u64, client: &mut Client, monitor: &mut InfoMonitor) -> Result<u64, Error> {
     monitor.refresh(client)?;
     if let Some(keys) = database_field(&monitor.info, db, "keys") {
         return Ok(keys);

@@ -1,9 +1,9 @@
 //! Writes the keys of a running node to an RDB file, with their values as DUMP returns them.
 
-use crate::live::{KeyReader, Names};
+use crate::live::{KeyNames, KeyReader};
 use crate::read::CHECKPOINT_KEY;
 use crate::replies::Dump;
-use crate::spill::{self, Spill};
+use crate::spill::{self, SpillBuffer};
 use client::{Address, printable};
 use persistence::Dialect;
 use persistence::rdb::{Payload, Writer};
@@ -60,8 +60,8 @@ impl<'e> Export<'e> {
         slots: &SlotSet,
         progress: &dyn Fn(u64) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let mut all = Spill::default();
-        let mut batch = Names::default();
+        let mut all = SpillBuffer::default();
+        let mut batch = KeyNames::default();
         reader.select(db)?;
         reader.scan(&|name| slots.contains(Slot::of(name)), &mut |reader, names| {
             reader.pace.take(names.len());
@@ -86,7 +86,7 @@ impl<'e> Export<'e> {
         }
     }
 
-    fn add_keys(&mut self, reader: &mut KeyReader, db: u64, names: &Names) -> Result<(), Error> {
+    fn add_keys(&mut self, reader: &mut KeyReader, db: u64, names: &KeyNames) -> Result<(), Error> {
         let node = reader.client.address().clone();
         let mut head = Vec::new();
         reader.read(names, &mut |at, dump| {

@@ -2,10 +2,10 @@
 
 use crate::coverage::Shortfall;
 use crate::digest::{self, OpenSection};
-use crate::live::{KeyReader, Names};
+use crate::live::{KeyNames, KeyReader};
 use crate::read::Key;
 use crate::recheck::KeyReading;
-use crate::spill::{self, Spill, put_number, take_number};
+use crate::spill::{self, SpillBuffer, put_number, take_number};
 use crate::summary::Summary;
 use protocol::slot_set::SlotSet;
 use protocol::{Slot, glob};
@@ -29,7 +29,7 @@ impl Scope {
 /// The summaries that one thread has collected.
 #[derive(Default)]
 pub struct KeySummaries {
-    spill: Spill,
+    spill: SpillBuffer,
     name: Vec<u8>,
     data: Vec<u8>,
 }
@@ -119,7 +119,7 @@ pub fn pair_keys(
 
 /// Reads keys of the selected database.
 pub fn read_summaries(reader: &mut KeyReader, keys: &[&[u8]]) -> Result<Vec<KeyReading>, Error> {
-    let mut names = Names::default();
+    let mut names = KeyNames::default();
     keys.iter().for_each(|key| names.push(key));
     let mut values = Vec::new();
     let positions = reader.read_with_positions(&names, &mut |_, dump| {

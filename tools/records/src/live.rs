@@ -1,10 +1,10 @@
 //! Reads a running node's keys with SCAN and DUMP, which even managed services allow.
 //!
 //! The reader fetches key sizes first, so that pending replies fit in the node's free memory, as tracked by the
-//! [`Monitor`].
+//! [`InfoMonitor`].
 
-use crate::coverage::{Coverage, Shortfall};
-use crate::monitor::{Monitor, unix_ms};
+use crate::coverage::{ScanCoverage, Shortfall};
+use crate::monitor::{InfoMonitor, unix_ms};
 use crate::pace::RateLimiter;
 use crate::pieces::{PieceError, PieceReader};
 use crate::replies::{
@@ -36,12 +36,12 @@ const REPLICATION_INFO: [&str; 2] = ["INFO", "replication"];
 
 /// The names of keys, in one block of memory.
 #[derive(Default)]
-pub(crate) struct Names {
+pub(crate) struct KeyNames {
     bytes: Vec<u8>,
     ends: Vec<usize>,
 }
 
-impl Names {
+impl KeyNames {
     pub(crate) fn push(&mut self, name: &[u8]) {
         self.bytes.extend_from_slice(name);
         self.ends.push(self.bytes.len());
@@ -127,7 +127,7 @@ impl ExpiryMethod {
     }
 }
 
-/// The keys to read next, as indexes into `Names`.
+/// The keys to read next, as indexes into `KeyNames`.
 enum Step {
     Pipeline(Range<usize>),
     /// A key that may be too large for one DUMP.
@@ -149,9 +149,9 @@ pub struct KeyReader {
     /// key sizes are unknown or underreported, as they are for compressed strings.
     window: usize,
     pub pace: Arc<RateLimiter>,
-    monitor: Monitor,
+    monitor: InfoMonitor,
     /// Set during a scan.
-    coverage: Option<Coverage>,
+    coverage: Option<ScanCoverage>,
 }
 
 impl KeyReader {
@@ -197,7 +197,7 @@ impl KeyReader {
         } else {
             None
         };
-        let monitor = Monitor::new(&mut client, info.clone())?;
+        let monitor = InfoMonitor::new(&mut client, info.clone())?;
         let reader = KeyReader {
             client,
             clock_offset_ms,
@@ -259,12 +259,12 @@ impl KeyReader {
     pub(crate) fn scan(
         &mut self,
         is_wanted: &dyn Fn(&[u8]) -> bool,
-        visit: &mut dyn FnMut(&mut KeyReader, &Names) -> Result<(), Error>,
+        visit: &mut dyn FnMut(&mut KeyReader, &KeyNames) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        self.coverage = Some(Coverage::begin(self.db, &mut self.client, &mut self.monitor)?);
+        self.coverage = Some(ScanCoverage::begin(self.db, &mut self.client, &mut self.monitor)?);
         let mut cursor = b"0".to_vec();
-        let mut all = Names::default();
-        let mut wanted = Names::default();
+        let mut all = KeyNames::default();
+        let mut wanted = KeyNames::default();
         let mut count = FIRST_SCAN_COUNT;
         loop {
             self.monitor.refresh_if_stale(&mut self.client)?;
@@ -299,7 +299,7 @@ impl KeyReader {
     }
 
     /// Reads a SCAN reply into `names`, and returns the next cursor.
-    fn receive_names(&mut self, names: &mut Names) -> Result<Vec<u8>, ClientError> {
+    fn receive_names(&mut self, names: &mut KeyNames) -> Result<Vec<u8>, ClientError> {
         let connection = self.client.connection();
         connection.flush()?;
         let ReplyHeader::Array(2) = checked_head(connection)? else { return Err(unexpected()) };
@@ -313,7 +313,7 @@ impl KeyReader {
     }
 
     /// Reads keys from the selected database, in the order in which `names` lists them.
-    pub(crate) fn read(&mut self, names: &Names, visit: Visitor<'_>) -> Result<(), Error> {
+    pub(crate) fn read(&mut self, names: &KeyNames, visit: Visitor<'_>) -> Result<(), Error> {
         let sizes = self.sizes(names)?;
         let mut absent = Vec::new();
         let mut visit = |at, dump: Dump<'_>| {
@@ -338,7 +338,7 @@ impl KeyReader {
     /// Like [`KeyReader::read`], but also returns the replication position at which each key was read.
     pub(crate) fn read_with_positions(
         &mut self,
-        names: &Names,
+        names: &KeyNames,
         visit: Visitor<'_>,
     ) -> Result<Vec<Position>, Error> {
         let sizes = self.sizes(names)?;
@@ -372,7 +372,7 @@ impl KeyReader {
     }
 
     /// Returns the approximate size of each key's payload, if the node reports it.
-    fn sizes(&mut self, names: &Names) -> Result<Vec<Option<u64>>, Error> {
+    fn sizes(&mut self, names: &KeyNames) -> Result<Vec<Option<u64>>, Error> {
         let Some(method) = self.size_method else { return Ok(vec![None; names.len()]) };
         let mut sizes = Vec::with_capacity(names.len());
         while sizes.len() < names.len() {
@@ -405,7 +405,7 @@ impl KeyReader {
     /// Chooses the keys from `next` on that fit into the node's free memory together, and advances `next` past them.
     fn next_step(
         &mut self,
-        names: &Names,
+        names: &KeyNames,
         sizes: &[Option<u64>],
         next: &mut usize,
     ) -> Result<Option<Step>, Error> {
@@ -431,7 +431,7 @@ impl KeyReader {
 
     fn read_pipeline(
         &mut self,
-        names: &Names,
+        names: &KeyNames,
         numbers: Range<usize>,
         visit: Visitor<'_>,
     ) -> Result<(), Error> {
@@ -441,7 +441,7 @@ impl KeyReader {
     }
 
     /// Queues the TTL and DUMP commands for the given keys. Returns the current time on the node's clock.
-    fn queue_pipeline(&mut self, names: &Names, numbers: Range<usize>) -> i64 {
+    fn queue_pipeline(&mut self, names: &KeyNames, numbers: Range<usize>) -> i64 {
         // Without TIME, each PTTL is added to the send time. Send them all first, so that a slow DUMP cannot skew them.
         let ttls_come_first = self.expiry_method == ExpiryMethod::LocalClock;
         if ttls_come_first {
@@ -510,7 +510,7 @@ impl KeyReader {
     /// Reads a key in pieces. If that is impossible or unnecessary, uses DUMP, unless the key is known to be too large.
     fn read_oversized(
         &mut self,
-        names: &Names,
+        names: &KeyNames,
         at: usize,
         size: Option<u64>,
         visit: Visitor<'_>,

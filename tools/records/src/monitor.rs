@@ -30,7 +30,7 @@ pub(crate) fn is_enabled(client: &mut Client, directive: &str) -> Result<bool, N
     }
 }
 
-pub(crate) struct Monitor {
+pub(crate) struct InfoMonitor {
     /// The latest INFO.
     pub info: Info,
     age: Stopwatch,
@@ -44,12 +44,12 @@ pub(crate) struct Monitor {
     pub has_uncounted_changes: bool,
 }
 
-impl Monitor {
-    pub(crate) fn new(client: &mut Client, info: Info) -> Result<Monitor, NodeError> {
+impl InfoMonitor {
+    pub(crate) fn new(client: &mut Client, info: Info) -> Result<InfoMonitor, NodeError> {
         let replica_ignores_limit = !info.is_master()
             && info.free_bytes().is_some()
             && is_enabled(client, "replica-ignore-maxmemory")?;
-        Ok(Monitor {
+        Ok(InfoMonitor {
             info,
             age: Stopwatch::start(),
             replica_ignores_limit,

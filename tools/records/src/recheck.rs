@@ -25,7 +25,7 @@ pub struct KeyReading {
 }
 
 /// Consecutive readings with the same result.
-struct Span {
+struct UnchangedSpan {
     summary: Option<Summary>,
     first: Position,
     last: Position,
@@ -34,18 +34,18 @@ struct Span {
     readings: u32,
 }
 
-impl Span {
+impl UnchangedSpan {
     fn is_unreadable(&self) -> bool {
         self.summary.as_ref().is_some_and(|summary| summary.type_name().is_none())
     }
 
     /// Whether the two spans definitely share a replication offset.
-    fn overlaps(&self, other: &Span) -> bool {
+    fn overlaps(&self, other: &UnchangedSpan) -> bool {
         self.first.last.max(other.first.last) <= self.last.first.min(other.last.first)
     }
 
     /// Whether the two spans might share a replication offset.
-    fn meets(&self, other: &Span) -> bool {
+    fn meets(&self, other: &UnchangedSpan) -> bool {
         self.first.history == other.first.history
             && self.first.first <= other.last.last
             && other.first.first <= self.last.last
@@ -69,7 +69,7 @@ pub struct SuspectKey {
     pub is_large: bool,
     scanned: [Option<Summary>; 2],
     /// The latest span of each side comes first.
-    spans: [VecDeque<Span>; 2],
+    spans: [VecDeque<UnchangedSpan>; 2],
     /// Whether each side is a file, which is read only once.
     is_file: [bool; 2],
     has_changed: [bool; 2],
@@ -81,7 +81,7 @@ impl SuspectKey {
     /// Creates a key to recheck. `scanned` holds its summary from each side's initial scan.
     pub fn new(db: u64, key: Vec<u8>, scanned: [Option<Summary>; 2], is_file: [bool; 2]) -> SuspectKey {
         let (first, last) = Default::default();
-        let span = |side: usize| Span {
+        let span = |side: usize| UnchangedSpan {
             summary: scanned[side].clone(),
             first,
             last,
@@ -104,7 +104,7 @@ impl SuspectKey {
         }
     }
 
-    fn latest(&self) -> Option<[&Span; 2]> {
+    fn latest(&self) -> Option<[&UnchangedSpan; 2]> {
         Some([self.spans[0].front()?, self.spans[1].front()?])
     }
 
@@ -114,7 +114,7 @@ impl SuspectKey {
     }
 
     fn is_replicated(&self) -> bool {
-        self.latest().is_some_and(|[Span { last: a, .. }, Span { last: b, .. }]| {
+        self.latest().is_some_and(|[UnchangedSpan { last: a, .. }, UnchangedSpan { last: b, .. }]| {
             a.history.is_some() && a.history == b.history && (a.is_replica || b.is_replica)
         })
     }
@@ -158,7 +158,7 @@ impl SuspectKey {
             earlier => {
                 self.has_changed[side] |= earlier.is_some_and(|span| span.summary != summary);
                 let (first, last) = (position, position);
-                spans.push_front(Span {
+                spans.push_front(UnchangedSpan {
                     summary,
                     first,
                     last,
@@ -171,7 +171,7 @@ impl SuspectKey {
         }
     }
 
-    fn compare(&self, rules: &CompareRules, [a, b]: [&Span; 2]) -> Verdict {
+    fn compare(&self, rules: &CompareRules, [a, b]: [&UnchangedSpan; 2]) -> Verdict {
         match rules.compare([a.summary.as_ref(), b.summary.as_ref()]) {
             Verdict::Different(Difference::StreamCounters) if self.is_replicated() => {
                 Verdict::UnreplicatedCounters
@@ -190,7 +190,7 @@ impl SuspectKey {
     }
 
     /// Whether more reads are unlikely to change the verdict.
-    fn is_settled(&self, rules: &CompareRules, spans: [&Span; 2], stage: Stage) -> bool {
+    fn is_settled(&self, rules: &CompareRules, spans: [&UnchangedSpan; 2], stage: Stage) -> bool {
         if stage != Stage::Thorough {
             return spans
                 .iter()

@@ -23,7 +23,7 @@ struct Bucket {
 }
 
 #[derive(Default)]
-pub(crate) struct Spill {
+pub(crate) struct SpillBuffer {
     buckets: Vec<Bucket>,
     /// The spill file. It is anonymous, so it disappears when the process exits.
     file: Option<File>,
@@ -57,7 +57,7 @@ fn take_record<'b>(bytes: &mut &'b [u8]) -> [&'b [u8]; 2] {
     })
 }
 
-impl Spill {
+impl SpillBuffer {
     pub(crate) fn push(&mut self, name: &[u8], data: &[u8]) -> Result<(), Error> {
         self.buckets.resize_with(BUCKETS, Bucket::default);
         let Bucket { chunks, recent } = &mut self.buckets[(XxHash3_64::oneshot(name) >> 56) as usize];
@@ -103,11 +103,11 @@ type Visitor<'v> = &'v mut dyn FnMut(&[u8], &[(usize, &[u8])]) -> Result<(), Err
 
 /// Calls `visit` once for each distinct name. Each spill is paired with a caller-chosen tag, which is passed along with
 /// its records.
-pub(crate) fn for_each_name(spills: &[(usize, &Spill)], visit: Visitor<'_>) -> Result<(), Error> {
+pub(crate) fn for_each_name(spills: &[(usize, &SpillBuffer)], visit: Visitor<'_>) -> Result<(), Error> {
     group(spills, LOADED_BYTES, visit)
 }
 
-fn group(spills: &[(usize, &Spill)], loaded_bytes: u64, visit: Visitor<'_>) -> Result<(), Error> {
+fn group(spills: &[(usize, &SpillBuffer)], loaded_bytes: u64, visit: Visitor<'_>) -> Result<(), Error> {
     let mut loaded = Vec::new();
     let mut index = Vec::new();
     for bucket in 0..BUCKETS {
@@ -157,7 +157,7 @@ mod tests {
 
     #[test]
     fn each_name_comes_once_also_from_the_file_and_in_several_passes() {
-        let mut spills = [Spill::default(), Spill::default()];
+        let mut spills = [SpillBuffer::default(), SpillBuffer::default()];
         let data = |number: usize| vec![number as u8; number % 7 * 1500];
         for number in 0..2000_usize {
             for spill in &mut spills[..=number % 2] {

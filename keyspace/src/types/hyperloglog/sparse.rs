@@ -59,12 +59,12 @@ fn rank_byte(rank: u8, len: usize) -> u8 {
 
 /// The encoded runs that replace one run.
 #[derive(Default)]
-struct Split {
+struct ReplacementRuns {
     bytes: [u8; 5],
     len: usize,
 }
 
-impl Split {
+impl ReplacementRuns {
     fn push(&mut self, byte: u8) {
         self.bytes[self.len] = byte;
         self.len += 1;
@@ -90,7 +90,7 @@ impl Split {
 
 /// Appends a run of zeros, at most [`REGISTERS`].
 pub(super) fn push_zeros(hll: &mut Vec<u8>, len: usize) {
-    let mut run = Split::default();
+    let mut run = ReplacementRuns::default();
     run.push_run(0, len);
     hll.extend_from_slice(run.as_slice());
 }
@@ -168,7 +168,7 @@ pub(super) fn raise(
     if run.rank >= rank {
         return Ok(RaiseOutcome::No);
     }
-    let mut split = Split::default();
+    let mut split = ReplacementRuns::default();
     split.push_run(run.rank, index - first);
     split.push_run(rank, 1);
     split.push_run(run.rank, first + run.len - 1 - index);

@@ -38,7 +38,7 @@ struct Bucket {
 const _: () = assert!(size_of::<Bucket>() == 64);
 
 #[derive(Clone, Default, Debug)]
-pub(super) struct Index {
+pub(super) struct MemberIndex {
     buckets: Segments<Bucket, SEGMENT>,
     len: usize,
     overflows: usize,
@@ -114,7 +114,7 @@ impl Bucket {
     }
 }
 
-impl Index {
+impl MemberIndex {
     pub(super) fn memory_bytes(&self) -> usize {
         self.buckets.memory_bytes() + self.overflows * size_of::<Bucket>()
     }
@@ -223,7 +223,7 @@ impl Index {
         self.cursor_after(cursor)
     }
 
-    /// Prefetches the buckets for the next `calls` calls to [`Index::scan`].
+    /// Prefetches the buckets for the next `calls` calls to [`MemberIndex::scan`].
     pub(super) fn prefetch_scan(&self, mut cursor: u64, calls: usize) {
         for _ in 0..calls.min(self.bucket_count()) {
             self.prefetch(cursor as u32);
@@ -265,7 +265,7 @@ impl Index {
     }
 }
 
-impl Index {
+impl MemberIndex {
     pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         self.buckets.defragment(defragmenter, |mut bucket, defragmenter| {
             while let Some(overflow) = &mut bucket.overflow {
@@ -280,7 +280,7 @@ mod tests {
     use super::*;
     use std::collections::BTreeMap;
 
-    fn scanned(index: &Index) -> BTreeMap<(u32, LeafId), usize> {
+    fn scanned(index: &MemberIndex) -> BTreeMap<(u32, LeafId), usize> {
         let (mut seen, mut cursor) = (BTreeMap::new(), 0);
         loop {
             cursor = index.scan(cursor, |hash, leaf| *seen.entry((hash, leaf)).or_default() += 1);
@@ -293,7 +293,7 @@ mod tests {
     #[test]
     fn grows_and_shrinks_with_colliding_hashes() {
         let mut rng = fastrand::Rng::with_seed(5);
-        let mut index = Index::default();
+        let mut index = MemberIndex::default();
         let mut held: Vec<(u32, LeafId)> = Vec::new();
         for round in 0..20_000 {
             let growing = round < 8_000 || rng.u8(..4) == 0;
@@ -326,7 +326,7 @@ mod tests {
     #[test]
     fn a_scan_visits_all_entries_despite_changes() {
         let mut rng = fastrand::Rng::with_seed(9);
-        let mut index = Index::default();
+        let mut index = MemberIndex::default();
         let steady: Vec<u32> = (0..3000).map(|_| rng.u32(..)).collect();
         steady.iter().for_each(|&hash| index.insert(hash, 1));
         let mut passing: Vec<u32> = Vec::new();

@@ -8,9 +8,9 @@
 //!
 //! Three levels are sufficient: with a hundred million members, the root has about ten thousand branches, and
 //! adding their counts takes about as long as the rest of the search. The number of a leaf never changes. So
-//! the [`Index`] can contain the leaf of each member, and no member is stored twice.
+//! the [`MemberIndex`] can contain the leaf of each member, and no member is stored twice.
 
-use super::index::{Index, LeafId};
+use super::index::{LeafId, MemberIndex};
 use super::leaf::{Leaf, Member};
 use crate::defragmenter::Defragmenter;
 use crate::prefetch::{CACHE_LINE, prefetch};
@@ -97,7 +97,7 @@ struct Branch {
 pub(super) struct Tree {
     branches: Vec<Branch>,
     leaves: Leaves,
-    index: Index,
+    index: MemberIndex,
     len: usize,
 }
 

@@ -7,7 +7,7 @@ use crate::metrics::{Reader, Source, clients, cluster, commands, keyspace, memor
 use crate::metrics::{history, replication, search, sentinel, server, setup, stats, tls, users};
 use protocol::ReplyError;
 use session::SessionFlags;
-use text::Text;
+use text::InfoWriter;
 
 /// When a section is included in the reply. Each level also covers the cases listed before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,16 +25,16 @@ struct Section {
     names: &'static [&'static str],
     shown: SectionLevel,
     title: &'static str,
-    write: Write,
+    write: SectionWriter,
 }
 
-type Write = fn(&mut Text, &Source<'_>);
+type SectionWriter = fn(&mut InfoWriter, &Source<'_>);
 
 const fn section(
     names: &'static [&'static str],
     shown: SectionLevel,
     title: &'static str,
-    write: Write,
+    write: SectionWriter,
 ) -> Section {
     Section { names, shown, title, write }
 }
@@ -98,7 +98,7 @@ pub(super) fn info<'a>(
         loading: cx.batch.loading,
         reader,
     };
-    let mut text = Text::default();
+    let mut text = InfoWriter::default();
     let exists = |section: &&Section| match cx.server.sentinel {
         Some(_) => SENTINEL_SECTIONS.contains(&section.names[0]),
         None => {

@@ -16,13 +16,13 @@ fn info(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 }
 
 /// CLIENT LIST lines in one buffer, indexed by client ID and byte range. The index is sorted by ID.
-struct Lines {
+struct ClientListLines {
     text: String,
     ranges: Vec<(u64, Range<usize>)>,
 }
 
-impl Lines {
-    fn of(cx: &mut Cx<'_>, is_wanted: impl Fn(&ClientView<'_>) -> bool) -> Lines {
+impl ClientListLines {
+    fn of(cx: &mut Cx<'_>, is_wanted: impl Fn(&ClientView<'_>) -> bool) -> ClientListLines {
         let now_ms = cx.real_ms();
         let identity = cx.settings.identity;
         let mut text = String::new();
@@ -36,7 +36,7 @@ impl Lines {
             }
         });
         ranges.sort_by_key(|(id, _)| *id);
-        Lines { text, ranges }
+        ClientListLines { text, ranges }
     }
 
     fn all(&self) -> String {
@@ -56,13 +56,13 @@ fn list(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let text = match (is_by_id && cx.settings.identity == Identity::Redis, ids, filter) {
         // Redis keeps the order of the IDs, and shows a line twice if its ID is given twice.
         (true, Some(ids), _) => {
-            let lines = Lines::of(cx, |view| ids.contains(&(view.session.id() as i64)));
+            let lines = ClientListLines::of(cx, |view| ids.contains(&(view.session.id() as i64)));
             ids.iter().filter_map(|id| lines.line_of(*id)).collect()
         }
         (true, None, Err(_)) => return Err(ReplyError::fixed("ERR Invalid client ID")),
         (_, _, filter) => {
             let filter = filter?;
-            Lines::of(cx, |view| filter.matches(view)).all()
+            ClientListLines::of(cx, |view| filter.matches(view)).all()
         }
     };
     cx.reply.verbatim("txt", text.as_bytes());

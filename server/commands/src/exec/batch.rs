@@ -208,17 +208,18 @@ impl Batch {
 /// Owns the replacement batches created when a transaction changes settings, so that they outlive the running command's
 /// references to them.
 #[derive(Default)]
-pub(crate) struct LaterBatches(OnceCell<Box<(Batch, LaterBatches)>>);
+pub(crate) struct ReplacementBatches(OnceCell<Box<(Batch, ReplacementBatches)>>);
 
-impl LaterBatches {
+impl ReplacementBatches {
     /// Adds a batch with the current settings. Returns the batch and the list tail that will hold the next one.
-    pub(super) fn add(&self, batch: &Batch, server: &Server, now_ms: i64) -> &(Batch, LaterBatches) {
-        self.0
-            .get_or_init(|| Box::new((batch.with_current_settings(server, now_ms), LaterBatches::default())))
+    pub(super) fn add(&self, batch: &Batch, server: &Server, now_ms: i64) -> &(Batch, ReplacementBatches) {
+        self.0.get_or_init(|| {
+            Box::new((batch.with_current_settings(server, now_ms), ReplacementBatches::default()))
+        })
     }
 }
 
-impl Drop for LaterBatches {
+impl Drop for ReplacementBatches {
     /// Drops the list iteratively, because a long transaction could otherwise overflow the stack.
     #[inline]
     fn drop(&mut self) {

@@ -37,7 +37,7 @@ pub(crate) struct CheckContext<'a> {
 
 /// The conditions under which a check can fail. The check runs only if at least one holds.
 #[derive(Clone, Copy)]
-struct Trigger {
+struct CheckTrigger {
     conditions: ServerConditions,
     /// The flags in which a session differs from [`NORMAL_SESSION`].
     session: SessionFlags,
@@ -45,27 +45,27 @@ struct Trigger {
 }
 
 const NORMAL_SESSION: SessionFlags = SessionFlags::AUTHENTICATED;
-const NEVER: Trigger = Trigger {
+const NEVER: CheckTrigger = CheckTrigger {
     conditions: ServerConditions::empty(),
     session: SessionFlags::empty(),
     command: Flags::empty(),
 };
 
-const fn server_is(conditions: ServerConditions) -> Trigger {
-    Trigger { conditions, ..NEVER }
+const fn server_is(conditions: ServerConditions) -> CheckTrigger {
+    CheckTrigger { conditions, ..NEVER }
 }
 
-const fn session_differs_in(session: SessionFlags) -> Trigger {
-    Trigger { session, ..NEVER }
+const fn session_differs_in(session: SessionFlags) -> CheckTrigger {
+    CheckTrigger { session, ..NEVER }
 }
 
-const fn command_has(command: Flags) -> Trigger {
-    Trigger { command, ..NEVER }
+const fn command_has(command: Flags) -> CheckTrigger {
+    CheckTrigger { command, ..NEVER }
 }
 
-impl Trigger {
-    const fn or(self, other: Trigger) -> Trigger {
-        Trigger {
+impl CheckTrigger {
+    const fn or(self, other: CheckTrigger) -> CheckTrigger {
+        CheckTrigger {
             conditions: self.conditions.union(other.conditions),
             session: self.session.union(other.session),
             command: self.command.union(other.command),
@@ -83,7 +83,7 @@ impl Trigger {
 /// Defines a function that runs a list of checks, and a constant that joins their triggers.
 macro_rules! checks {
     (fn $run:ident, const $any:ident; $($check:ident if $trigger:expr;)*) => {
-        const $any: Trigger = NEVER$(.or($trigger))*;
+        const $any: CheckTrigger = NEVER$(.or($trigger))*;
 
         #[inline(always)]
         fn $run(c: &CheckContext<'_>) -> Result<(), ReplyError> {
@@ -128,7 +128,7 @@ checks! {
     allowed_for_replica_or_monitor if session_differs_in(SessionFlags::REPLICA.union(SessionFlags::MONITOR));
 }
 
-const ALL_BUT_ROUTING: Trigger = ACCESS.or(BEFORE_ROUTING).or(AFTER_ROUTING);
+const ALL_BUT_ROUTING: CheckTrigger = ACCESS.or(BEFORE_ROUTING).or(AFTER_ROUTING);
 
 /// Whether any check can fail, which is false for most commands. A client that claims to be a Sentinel is always
 /// checked, because its commands may disprove the claim.
@@ -141,7 +141,7 @@ pub(crate) fn can_fail(batch: &Batch, session: &Session, command: &Command) -> b
 /// Whether the routing is the only check for a command, as for most commands in a cluster.
 #[inline]
 fn is_plain(c: &CheckContext<'_>) -> bool {
-    const OBEYED: Trigger = session_differs_in(SessionFlags::MASTER.union(SessionFlags::AOF_REPLAY));
+    const OBEYED: CheckTrigger = session_differs_in(SessionFlags::MASTER.union(SessionFlags::AOF_REPLAY));
     !const { ALL_BUT_ROUTING.or(OBEYED) }.is_present(c.batch, c.session, c.command)
 }
 

@@ -1,7 +1,7 @@
 //! The context of a command handler: the client, the locked keys, the reply, and the server.
 
 use crate::exec::timer::Timer;
-use crate::exec::{Batch, LaterBatches, ServerConditions};
+use crate::exec::{Batch, ReplacementBatches, ServerConditions};
 use command_table::Command;
 use config::Settings;
 use node::Server;
@@ -24,7 +24,7 @@ pub(crate) struct Cx<'a> {
     pub server: &'a Arc<Server>,
     pub settings: &'a Settings,
     pub batch: &'a Batch,
-    pub later_batches: &'a LaterBatches,
+    pub later_batches: &'a ReplacementBatches,
     pub stats: &'a ThreadStats,
     /// The time of the command, in milliseconds since the Unix epoch. It does not change while the command
     /// runs.

@@ -9,7 +9,7 @@ use super::cx::BusyServer;
 use super::indexes::await_indexes;
 use super::serve::{ServeContext, serve};
 use super::timer::Timer;
-use super::{Batch, Cx, LaterBatches, reply_limit};
+use super::{Batch, Cx, ReplacementBatches, reply_limit};
 use command_table::{Command, DbSlot, Flags, SlotTarget, collect_slots};
 use keyspace::hash::hash;
 use node::Server;
@@ -294,7 +294,7 @@ impl Executor {
         }
         let (batch, rules) = (&*batch, batch.rules(session, command));
         let outcome = {
-            let later_batches = &LaterBatches::default();
+            let later_batches = &ReplacementBatches::default();
             let mut cx = Cx {
                 later_batches,
                 server: &self.server,

@@ -2,7 +2,7 @@
 
 use super::{Batch, Executor, Invocation, Outcome, Replies, SpecialAccess};
 use config::Settings;
-use migration::{Applier, ApplyResult, Migrations};
+use migration::{ApplyResult, CommandApplier, Migrations};
 use node::Server;
 use os::clock;
 use protocol::{Argv, Slot};
@@ -31,7 +31,7 @@ impl Importer {
     }
 }
 
-impl Applier for Importer {
+impl CommandApplier for Importer {
     fn begin_batch(&mut self) {
         self.batch = Batch::begin(&self.executor.server);
         // Suppress keyspace notifications: the keys are only moving, not changing.

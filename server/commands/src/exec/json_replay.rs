@@ -10,7 +10,9 @@ use disk::{LoadError, aof_names};
 use node::Server;
 use os::log;
 use persistence::aof::PlannedFile;
-use persistence::json_writers::{AofPosition, BaseOrigin, Boundaries, Hints, ReplayAttempt, name_of, note};
+use persistence::json_writers::{
+    AofPosition, BaseOrigin, Boundaries, OriginHints, ReplayAttempt, name_of, note,
+};
 use persistence::rdb::{Dialect, Reader, has_magic};
 use persistence::storage::Storage;
 use protocol::json_rules::{self, JsonSemantics, JsonWriteOrigin, SemanticsMark};
@@ -53,7 +55,7 @@ impl JsonReplay {
         let settings = server.settings();
         let paths: Vec<_> = files.iter().map(|file| aof_names(&settings).path(&file.name)).collect();
         let has_valkey_identity = settings.identity == Identity::Valkey;
-        let hints = Hints {
+        let hints = OriginHints {
             is_first_base: files.first().is_some_and(|file| file.name.ends_with(".1.base.rdb")),
             configured_dialect: settings.rdb_dialect.or(has_valkey_identity.then_some(Dialect::Valkey8)),
             is_configured_as_valkey: has_valkey_identity || server.config.values().loads_valkey_json,

@@ -32,7 +32,7 @@ pub(crate) mod usage;
 pub(crate) mod wait;
 pub(crate) mod writes;
 
-pub(crate) use batch::LaterBatches;
+pub(crate) use batch::ReplacementBatches;
 pub use batch::{Batch, ServerConditions};
 pub(crate) use call::call;
 pub(crate) use call::needs_exclusive;

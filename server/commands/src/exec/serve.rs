@@ -28,7 +28,7 @@ pub(super) struct ServeContext<'a> {
 pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
     let ServeContext { server, batch, stats, mut timer } = tools;
     let mut runs = WaiterRetries::default();
-    let later_batches = &super::LaterBatches::default();
+    let later_batches = &super::ReplacementBatches::default();
     let mut free = &mut runs.first;
     // Rebinding shortens the lifetime, so that a `Cx` can hold both `keys` and references into a `WaiterRetry`.
     let mut keys = keys;

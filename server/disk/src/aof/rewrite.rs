@@ -10,7 +10,7 @@ use crate::snapshot::SnapshotFormat;
 use crate::write_back::{WriteBack, drop_cache};
 use config::{Settings, strerror};
 use os::{clock, log};
-use persistence::aof::{AofChecksum, AofNames, AofWriter, Checksummed, plan};
+use persistence::aof::{AofChecksum, AofNames, AofWriter, ChecksumWriter, plan};
 use persistence::storage::{self, Storage, StorageFile};
 use session::Mail;
 use std::io;
@@ -269,7 +269,7 @@ impl Aof {
             ));
             let file = core.writer.create_base()?;
             let inner = WriteBack::new(file, self.config.settings_shared().aof_rewrite_incremental_fsync);
-            Ok(Checksummed { inner, checksum: AofChecksum::default() })
+            Ok(ChecksumWriter { inner, checksum: AofChecksum::default() })
         };
         let mut base = self.snapshots.take(&format, || self.rewrite.is_wanted(number), create, begin)?;
         base.inner.file.sync()?;

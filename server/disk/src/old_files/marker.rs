@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 
 /// The two sets involved in a revert. They are identified by inode, because they are renamed if loading preserves
 /// another set.
-struct Revert {
+struct RevertDirs {
     chosen: Option<FileId>,
     /// The set with the files that the node had before.
     replaced: Option<FileId>,
@@ -100,7 +100,7 @@ fn directive_for(settings: &Settings, name: &Path) -> String {
 
 /// Preserves the data files, and replaces them with those of the marked set. The marker moves to `dir` last, so the next
 /// start repeats an interrupted replacement.
-fn begin_revert(settings: &Settings) -> io::Result<Option<Revert>> {
+fn begin_revert(settings: &Settings) -> io::Result<Option<RevertDirs>> {
     let Some(set) = marked_old_files(settings)? else { return Ok(None) };
     log::warning(&format!("Found {BACKUP_MARK} in {}: loading these files", set.display()));
     let chosen = id_of(&set);
@@ -115,12 +115,12 @@ fn begin_revert(settings: &Settings) -> io::Result<Option<Revert>> {
     link_all(&files_of_set(&set)?, &set, &settings.dir)?;
     fs::rename(set.join(BACKUP_MARK), settings.dir.join(BACKUP_MARK))?;
     sync_dir(&set)?;
-    Ok(Some(Revert { chosen, replaced: replaced.as_deref().and_then(id_of) }))
+    Ok(Some(RevertDirs { chosen, replaced: replaced.as_deref().and_then(id_of) }))
 }
 
 /// Finishes a revert. If the chosen files have loaded, deletes their set. Otherwise, puts the previous files back and
 /// deletes the set that preserved them.
-fn end_revert(settings: &Settings, revert: &Revert, is_loaded: bool) -> io::Result<()> {
+fn end_revert(settings: &Settings, revert: &RevertDirs, is_loaded: bool) -> io::Result<()> {
     let Some(chosen) = find_set(settings, revert.chosen) else { return Ok(()) };
     if is_loaded {
         return remove_set(settings, &chosen);

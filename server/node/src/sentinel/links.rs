@@ -19,7 +19,7 @@ use os::{Socket, clock, log, random, write_some};
 use peers::Source;
 use protocol::link::CloseKind;
 use protocol::reply::write_command;
-use sentinel::{Action, Address, Cx, Event, LinkId, Machine, Purpose, Reply};
+use sentinel::{Action, Address, Cx, Event, LinkId, LinkPurpose, Machine, Reply};
 use std::collections::HashMap;
 use std::io::{self, ErrorKind, Write};
 use std::net::{IpAddr, SocketAddr};
@@ -79,7 +79,7 @@ struct Link {
     address: Address,
     /// The IP address that the host resolved to when the connection attempt started.
     ip: Option<IpAddr>,
-    purpose: Purpose,
+    purpose: LinkPurpose,
     state: State,
     /// The beginning of a reply whose rest has not arrived.
     received: Vec<u8>,
@@ -319,7 +319,7 @@ impl Link {
         if !socket.handshake()? {
             return Ok(State::Handshaking(socket, local, peer));
         }
-        if self.purpose == Purpose::Subscription {
+        if self.purpose == LinkPurpose::Subscription {
             socket.reset_on_close()?;
         }
         let local_ip = local.ip().to_canonical().to_string();
@@ -350,7 +350,7 @@ impl Link {
             {
                 used += len;
                 arrived.push(match published(reply) {
-                    Ok(message) if self.purpose == Purpose::Subscription => {
+                    Ok(message) if self.purpose == LinkPurpose::Subscription => {
                         Event::Hello { link: Some(self.id), message }
                     }
                     Ok(_) => continue,

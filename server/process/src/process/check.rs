@@ -39,7 +39,7 @@ const EXIT_INCOMPLETE: i32 = 2;
 const LOAD_OPTION: &str = "--load-data";
 
 /// Why a check has not passed.
-enum Failure {
+enum CheckFailure {
     /// The server would not start.
     Start(String),
     Load(LoadError),
@@ -47,29 +47,29 @@ enum Failure {
     TooLarge(u64),
 }
 
-impl From<io::Error> for Failure {
-    fn from(error: io::Error) -> Failure {
-        Failure::Start(error.to_string())
+impl From<io::Error> for CheckFailure {
+    fn from(error: io::Error) -> CheckFailure {
+        CheckFailure::Start(error.to_string())
     }
 }
 
-impl From<LoadError> for Failure {
-    fn from(error: LoadError) -> Failure {
-        Failure::Load(error)
+impl From<LoadError> for CheckFailure {
+    fn from(error: LoadError) -> CheckFailure {
+        CheckFailure::Load(error)
     }
 }
 
-impl Failure {
+impl CheckFailure {
     /// Returns the error, and the advice for it on a second line.
     fn text(&self) -> String {
         match self {
-            Failure::Start(text) => text.clone(),
-            Failure::TooLarge(bytes) => format!(
+            CheckFailure::Start(text) => text.clone(),
+            CheckFailure::TooLarge(bytes) => format!(
                 "The data is valid, but needs at least {}, and the memory here is limited to {}.",
                 mebibytes(*bytes),
                 mebibytes(headroom::usable_bytes())
             ),
-            Failure::Load(error) => {
+            CheckFailure::Load(error) => {
                 error.advice().map_or(error.to_string(), |advice| format!("{error}\n{advice}"))
             }
         }
@@ -77,8 +77,8 @@ impl Failure {
 
     fn exit_code(&self) -> i32 {
         match self {
-            Failure::Load(error) if error.is_check_only() => EXIT_INCOMPLETE,
-            Failure::TooLarge(_) => EXIT_INCOMPLETE,
+            CheckFailure::Load(error) if error.is_check_only() => EXIT_INCOMPLETE,
+            CheckFailure::TooLarge(_) => EXIT_INCOMPLETE,
             _ => EXIT_FAILURE,
         }
     }
@@ -95,7 +95,7 @@ pub fn check_config(args: &[String], mode: Mode, describe: fn(&ConfigError) -> S
             complain!("Usage: balas check-config [{LOAD_OPTION}] FILE [--DIRECTIVE VALUE]...");
             return EXIT_INCOMPLETE;
         }
-        Err(error) => Err(Failure::Start(describe(&error).trim_start().to_owned())),
+        Err(error) => Err(CheckFailure::Start(describe(&error).trim_start().to_owned())),
     };
     let Err(failure) = result else { return EXIT_OK };
     let code = failure.exit_code();
@@ -104,7 +104,7 @@ pub fn check_config(args: &[String], mode: Mode, describe: fn(&ConfigError) -> S
     code
 }
 
-fn dry_run(start: Start, loads: bool) -> Result<(), Failure> {
+fn dry_run(start: Start, loads: bool) -> Result<(), CheckFailure> {
     let server = prepare(start)?.into_server()?;
     let settings = server.settings();
     resources::check(&settings, server.sentinel.is_some())?;
@@ -184,7 +184,7 @@ fn load_data(
     view: OverlayStorage,
     is_marked: bool,
     give_up: fn(headroom::Headroom) -> !,
-) -> Result<LoadSummary, Failure> {
+) -> Result<LoadSummary, CheckFailure> {
     let settings = server.settings();
     let aof = settings.appendonly.then(|| (view.clone(), aof_names(&settings)));
     let key_discarder = Arc::new(KeyDiscarder::new(aof, server.disk.read_options()));
@@ -197,7 +197,7 @@ fn load_data(
     let (freed_keys, freed_bytes) = key_discarder.freed();
     let needed_bytes = memory::used_bytes() + freed_bytes;
     if needed_bytes > headroom::usable_bytes() {
-        return Err(Failure::TooLarge(needed_bytes));
+        return Err(CheckFailure::TooLarge(needed_bytes));
     }
     Ok(LoadSummary { files, freed_keys, freed_bytes })
 }

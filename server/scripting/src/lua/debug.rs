@@ -2,7 +2,7 @@
 
 use super::errors::{self, raise};
 use super::redis::run_command;
-use super::state::{Shared, tick, with_host};
+use super::state::{NativeContext, tick, with_host};
 use crate::engine::{CallResult, Host};
 use lua::{Buffer, Error, FrameInfo, Lua, Result, Table, Value, View, number};
 use protocol::{ArgVec, Argv};
@@ -27,7 +27,7 @@ fn with_debugger<R>(f: impl FnOnce(&mut Debugger) -> R) -> Option<R> {
 }
 
 /// Makes the next run call the debugger before each line.
-pub(super) fn begin(lua: &mut Lua, shared: &Rc<Shared>, globals: Table) {
+pub(super) fn begin(lua: &mut Lua, shared: &Rc<NativeContext>, globals: Table) {
     let shared = shared.clone();
     lua.set_line_hook(Some(Rc::new(move |lua: &mut Lua, line| {
         at_line(lua, &shared, globals, line as usize)
@@ -38,7 +38,7 @@ fn is_script(frame: &FrameInfo) -> bool {
     memchr::memmem::find(&frame.short_source, b"user_script").is_some()
 }
 
-fn at_line(lua: &mut Lua, shared: &Shared, globals: Table, line: usize) -> Result<()> {
+fn at_line(lua: &mut Lua, shared: &NativeContext, globals: Table, line: usize) -> Result<()> {
     if !lua.frame(0).as_ref().is_some_and(is_script)
         || with_debugger(|debugger| debugger.arrive(line)) != Some(true)
     {
@@ -89,7 +89,7 @@ fn eval(lua: &mut Lua, code: &[u8]) -> Result<()> {
 }
 
 /// Runs a command as if the script had called it, and logs its reply.
-fn call(lua: &mut Lua, shared: &Shared, words: &[Vec<u8>]) -> Result<()> {
+fn call(lua: &mut Lua, shared: &NativeContext, words: &[Vec<u8>]) -> Result<()> {
     let argv: ArgVec = words.iter().map(Vec::as_slice).collect();
     with_debugger(|debugger| debugger.set_stepping(true));
     let result = run_command(lua, &shared.names, argv.as_argv());

@@ -1,6 +1,6 @@
 //! The globals of scripts and functions. They and all tables in them are read-only.
 
-use super::state::Shared;
+use super::state::NativeContext;
 use super::{debug, errors, redis, register};
 use lua::extensions::CjsonSettings;
 use lua::{Lua, Result, Table, extensions};
@@ -14,7 +14,11 @@ pub(super) enum StateKind {
 }
 
 /// Adds the Redis globals to a new state, and makes them read-only. Returns the state's cjson settings.
-pub(super) fn open(lua: &mut Lua, shared: &Rc<Shared>, purpose: StateKind) -> Result<Rc<CjsonSettings>> {
+pub(super) fn open(
+    lua: &mut Lua,
+    shared: &Rc<NativeContext>,
+    purpose: StateKind,
+) -> Result<Rc<CjsonSettings>> {
     let cjson = extensions::open(lua)?;
     let globals = lua.globals();
     let api = redis::library(lua, shared)?;
@@ -38,7 +42,7 @@ pub(super) fn open(lua: &mut Lua, shared: &Rc<Shared>, purpose: StateKind) -> Re
 }
 
 /// Creates the restricted globals used while loading a library. They cannot run commands.
-pub(crate) fn for_loading(lua: &mut Lua, shared: &Rc<Shared>) -> Result<Table> {
+pub(crate) fn for_loading(lua: &mut Lua, shared: &Rc<NativeContext>) -> Result<Table> {
     let globals = lua.table(0, 0)?;
     let api = redis::log_and_versions(lua)?;
     let shared = shared.clone();

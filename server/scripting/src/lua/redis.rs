@@ -1,7 +1,7 @@
 //! The `redis` table that scripts use.
 
 use super::errors::{self, raise};
-use super::state::{InternedNames, Shared, check_size, with_host};
+use super::state::{InternedNames, NativeContext, check_size, with_host};
 use super::{debug, from_reply};
 use crate::cache::Sha;
 use crate::engine::{CallResult, Host};
@@ -40,7 +40,7 @@ pub(super) enum OnError {
     Return,
 }
 
-pub(super) fn library(lua: &mut Lua, shared: &Rc<Shared>) -> Result<Table> {
+pub(super) fn library(lua: &mut Lua, shared: &Rc<NativeContext>) -> Result<Table> {
     let redis = log_and_versions(lua)?;
     for (name, on_error) in [("call", OnError::Raise), ("pcall", OnError::Return)] {
         let shared = shared.clone();
@@ -82,7 +82,7 @@ pub(crate) fn log_and_versions(lua: &mut Lua) -> Result<Table> {
 }
 
 /// redis.call and redis.pcall.
-fn call(lua: &mut Lua, shared: &Shared, on_error: OnError) -> Result<usize> {
+fn call(lua: &mut Lua, shared: &NativeContext, on_error: OnError) -> Result<usize> {
     let mut argv = shared.argv.borrow_mut();
     let result = read_command(lua, &mut argv).and_then(|()| run_command(lua, &shared.names, argv.as_argv()));
     if argv.memory_bytes() > SPARE_BYTES {

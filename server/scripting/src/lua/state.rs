@@ -90,7 +90,7 @@ impl InternedNames {
 }
 
 /// Data shared between a Lua state and its native functions.
-pub(super) struct Shared {
+pub(super) struct NativeContext {
     pub names: InternedNames,
     /// The buffer for the arguments of commands.
     pub argv: RefCell<ArgVec>,
@@ -101,7 +101,7 @@ pub(super) struct Shared {
     memory: RefCell<MemoryCharge>,
 }
 
-impl Shared {
+impl NativeContext {
     fn count_memory(&self, used_bytes: usize) {
         let mut memory = self.memory.borrow_mut();
         if used_bytes.abs_diff(memory.bytes()) >= COUNT_STEP_BYTES {
@@ -112,7 +112,7 @@ impl Shared {
 
 pub(super) struct State {
     lua: Lua,
-    shared: Rc<Shared>,
+    shared: Rc<NativeContext>,
     pub cjson: super::cjson::LocalCjsonSettings,
     globals: Table,
     /// The globals to expose while a library is loading. `running_fields` is used at all other times.
@@ -135,7 +135,7 @@ impl State {
             Identity::Valkey => StringHash::Valkey,
         };
         let mut lua = Lua::with_string_hash(random::seed(), string_hash)?;
-        let shared = Rc::new(Shared {
+        let shared = Rc::new(NativeContext {
             names: InternedNames::new(&mut lua)?,
             argv: RefCell::default(),
             loading: RefCell::default(),

@@ -72,7 +72,7 @@ pub enum LogLevel {
 
 /// What a connection is used for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Purpose {
+pub enum LinkPurpose {
     Commands,
     /// Messages on this connection are passed to the machine as [`Event::Hello`]. It must always close with a TCP
     /// reset, even if the process is killed, because a graceful close can make the master hold writes.
@@ -89,7 +89,7 @@ pub enum Action {
     Connect {
         link: LinkId,
         address: Address,
-        purpose: Purpose,
+        purpose: LinkPurpose,
     },
     Send {
         link: LinkId,

@@ -1,6 +1,6 @@
 //! The connections to one instance, and when it last answered.
 
-use super::event::{Action, Cx, LinkId, Purpose};
+use super::event::{Action, Cx, LinkId, LinkPurpose};
 use super::refusals::ErrorReplyLog;
 use crate::address::Address;
 use protocol::link::{CloseKind, EndpointsDigest, indicates_peer_exit};
@@ -158,10 +158,10 @@ impl Link {
             })
         };
         if self.commands.is_none() {
-            self.commands = open(Purpose::Commands);
+            self.commands = open(LinkPurpose::Commands);
         }
         if self.subscribes && self.subscription.is_none() {
-            self.subscription = open(Purpose::Subscription);
+            self.subscription = open(LinkPurpose::Subscription);
             self.last_message_ms = cx.steady_ms;
         }
     }
@@ -190,12 +190,12 @@ impl Link {
     }
 
     /// Returns the connection with this ID, and its purpose.
-    pub(super) fn find(&mut self, id: LinkId) -> Option<(&mut Connection, Purpose)> {
+    pub(super) fn find(&mut self, id: LinkId) -> Option<(&mut Connection, LinkPurpose)> {
         let is_it = |connection: &&mut Connection| connection.id == id;
         if let Some(connection) = self.commands.as_mut().filter(is_it) {
-            return Some((connection, Purpose::Commands));
+            return Some((connection, LinkPurpose::Commands));
         }
-        self.subscription.as_mut().filter(is_it).map(|connection| (connection, Purpose::Subscription))
+        self.subscription.as_mut().filter(is_it).map(|connection| (connection, LinkPurpose::Subscription))
     }
 
     /// Forgets a connection that has ended.

@@ -43,9 +43,9 @@ mod tests;
 mod summary;
 mod views;
 
-pub use event::{Action, Cx, Event, LinkId, LogLevel, Purpose, Reply};
+pub use event::{Action, Cx, Event, LinkId, LinkPurpose, LogLevel, Reply};
 pub use global::{SimulatedFailures, UnresolvedMaster};
-pub use operator::{CommandError, Opinion};
+pub use operator::{CommandError, MasterDownReply};
 pub use set::SetError;
 pub use summary::{Failovers, LastFailover, MasterSummary, Summary};
 pub use views::{CachedInfo, Fields, QuorumCheck};

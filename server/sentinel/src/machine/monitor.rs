@@ -2,7 +2,7 @@
 
 use super::copies::WaitReason;
 use super::early::VOTE_BINDS_MS;
-use super::event::{Action, Cx, LinkId, LogLevel, Purpose};
+use super::event::{Action, Cx, LinkId, LinkPurpose, LogLevel};
 use super::failover::{Failover, Stage};
 use super::instance::{Master, Server};
 use super::link::{ExpectedReply, GREETING, Link};
@@ -61,14 +61,14 @@ impl Machine {
         connection.is_up = true;
         connection.local_ip = local_ip.to_owned();
         connection.endpoints = Some(endpoints);
-        let kind = if purpose == Purpose::Commands { "cmd" } else { "pubsub" };
+        let kind = if purpose == LinkPurpose::Commands { "cmd" } else { "pubsub" };
         let mut first: Vec<Vec<String>> = Vec::new();
         if let Some(pass) = pass {
             first.push([Some(auth), user, Some(pass)].into_iter().flatten().collect());
         }
         first.push(vec![client, "SETNAME".to_owned(), format!("sentinel-{my_id}-{kind}")]);
         match purpose {
-            Purpose::Commands => {
+            LinkPurpose::Commands => {
                 for command in &first {
                     let words: Vec<&str> = command.iter().map(String::as_str).collect();
                     link.send(cx, GREETING, &words);
@@ -78,7 +78,7 @@ impl Machine {
                     server.connected(cx, &info);
                 }
             }
-            Purpose::Subscription => {
+            LinkPurpose::Subscription => {
                 first.push(vec![subscribe, Hello::CHANNEL.to_owned()]);
                 link.subscribe(cx, first);
             }
@@ -156,7 +156,7 @@ impl Master {
         let Shared { links, peers, options, port, my_id, current_epoch, .. } = shared;
         let promoted = failover.as_ref().and_then(Failover::new_master);
         let selected = failover.as_ref().and_then(Failover::promoted).filter(|_| promoted.is_none());
-        let hello = Announcement {
+        let hello = HelloTemplate {
             ip: options.announce_ip.as_deref(),
             port: options.announce_port.unwrap_or(*port),
             id: my_id,
@@ -313,7 +313,7 @@ impl Server {
         &mut self,
         cx: &mut Cx<'_>,
         profile: &MasterProfile,
-        hello: &Announcement<'_>,
+        hello: &HelloTemplate<'_>,
         info_ms: i64,
     ) {
         if !self.link.is_connected() || self.link.is_congested() {
@@ -381,7 +381,7 @@ impl Server {
 
 /// The content of the hello messages about a master. Their text is different on each connection if `announce-ip` is not
 /// set, because it contains the local address.
-struct Announcement<'a> {
+struct HelloTemplate<'a> {
     ip: Option<&'a str>,
     port: u16,
     id: &'a str,
@@ -391,7 +391,7 @@ struct Announcement<'a> {
     config_epoch: Epoch,
 }
 
-impl Announcement<'_> {
+impl HelloTemplate<'_> {
     /// Publishes a hello if one is due. Returns whether it was sent.
     fn publish_if_due(
         &self,

@@ -34,7 +34,7 @@ impl std::error::Error for CommandError {}
 
 /// The reply to SENTINEL IS-MASTER-DOWN-BY-ADDR.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Opinion {
+pub struct MasterDownReply {
     pub is_down: bool,
     /// The Sentinel for which this one has voted, and the epoch of the vote. `None` is sent as `*` and 0.
     pub vote: Option<(SentinelId, Epoch)>,
@@ -48,12 +48,12 @@ impl Machine {
         address: &Address,
         epoch: Epoch,
         candidate: Option<&str>,
-    ) -> Opinion {
+    ) -> MasterDownReply {
         let start = cx.out.len();
         let Some(master) =
             self.masters.values_mut().find(|master| cx.hosts.are_same(master.current_address(), address))
         else {
-            return Opinion::default();
+            return MasterDownReply::default();
         };
         let is_down = master.current_server().down.is_down && !self.shared.is_tilted();
         let mut vote = None;
@@ -62,7 +62,7 @@ impl Machine {
             vote = master.vote.leader.clone().map(|leader| (leader, master.vote.epoch));
         }
         self.finish_call(cx, start);
-        Opinion { is_down, vote }
+        MasterDownReply { is_down, vote }
     }
 
     /// SENTINEL FAILOVER. With `is_coordinated`, other Sentinels must agree, and the master hands over its role.

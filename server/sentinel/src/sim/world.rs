@@ -6,8 +6,8 @@ use super::network::{Network, Proxy};
 use super::replication::Clients;
 use super::server::{Dir, Link, Server};
 use crate::{
-    Action, Address, Conf, Cx, Event, Hello, Hosts, LinkId, Machine, MasterConf, MasterOptions, Notice,
-    Purpose, Reply, Timing,
+    Action, Address, Conf, Cx, Event, Hello, Hosts, LinkId, LinkPurpose, Machine, MasterConf, MasterOptions,
+    Notice, Reply, Timing,
 };
 use protocol::link::{CloseKind, EndpointsDigest};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -71,7 +71,7 @@ struct Connection {
     server: Host,
     /// The process that has accepted it, as the value of [`Node::started`].
     accepted_by: Option<u32>,
-    purpose: Purpose,
+    purpose: LinkPurpose,
     proxy: Proxy,
     /// How the server sees the connection, and how the client does.
     at_server: EndpointsDigest,
@@ -505,7 +505,7 @@ impl World {
             }
             ["CLIENT", "KILL", "TYPE", kind] => {
                 let is_killed = |c: &Connection| {
-                    c.server == host && (c.purpose == Purpose::Subscription) == (kind == "pubsub")
+                    c.server == host && (c.purpose == LinkPurpose::Subscription) == (kind == "pubsub")
                 };
                 let killed = self.connections.iter().filter(|(other, c)| **other != id && is_killed(c));
                 for id in killed.map(|(id, _)| *id).collect::<Vec<u64>>() {
@@ -539,7 +539,7 @@ impl World {
             );
         }
         let subscribers = self.connections.iter().filter(|(_, c)| {
-            c.server == host && c.purpose == Purpose::Subscription && c.accepted_by.is_some()
+            c.server == host && c.purpose == LinkPurpose::Subscription && c.accepted_by.is_some()
         });
         for id in subscribers.map(|(id, _)| *id).collect::<Vec<u64>>() {
             self.send(id, false, Message::Published(text.to_owned()));

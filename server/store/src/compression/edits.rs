@@ -30,12 +30,12 @@ pub(super) struct EditedStrings(Mutex<Queue>);
 
 #[derive(Default)]
 struct Queue {
-    strings: VecDeque<Edited>,
+    strings: VecDeque<EditedString>,
     /// The total extra memory that the queued strings use.
     bytes: usize,
 }
 
-struct Edited {
+struct EditedString {
     db: usize,
     key: Box<[u8]>,
     due_ms: i64,
@@ -44,7 +44,7 @@ struct Edited {
 
 impl EditedStrings {
     /// Queues a string for recompression. Returns false if that would exceed the budget.
-    fn push(&self, string: Edited, budget_bytes: u64) -> bool {
+    fn push(&self, string: EditedString, budget_bytes: u64) -> bool {
         let mut queue = self.0.lock();
         let fits = (queue.bytes + string.charge.bytes()) as u64 <= budget_bytes;
         if fits {
@@ -54,7 +54,7 @@ impl EditedStrings {
         fits
     }
 
-    fn pop_due(&self, now_ms: i64) -> Option<Edited> {
+    fn pop_due(&self, now_ms: i64) -> Option<EditedString> {
         let Queue { strings, bytes } = &mut *self.0.lock();
         strings.front().filter(|string| string.due_ms <= now_ms)?;
         let string = strings.pop_front()?;
@@ -95,10 +95,10 @@ impl Dataset {
     fn compress_later(&self, db: usize, entry: &Entry, compressed_bytes: usize) -> bool {
         let (key, due_ms) = (entry.key(), clock::steady_ms() + PLAIN_MS);
         let plain_bytes = entry.unshared_bytes();
-        let charge =
-            QUEUED.charge(plain_bytes.saturating_sub(compressed_bytes) + size_of::<Edited>() + key.len());
+        let charge = QUEUED
+            .charge(plain_bytes.saturating_sub(compressed_bytes) + size_of::<EditedString>() + key.len());
         let budget_bytes = budget_bytes(self.smallest_limit_bytes(), os::memory::used_bytes());
-        self.compression.edits.push(Edited { db, key: key.into(), due_ms, charge }, budget_bytes)
+        self.compression.edits.push(EditedString { db, key: key.into(), due_ms, charge }, budget_bytes)
     }
 
     /// Compresses one string that is due at `now_ms`. Returns false if there is none, or its slot is busy.

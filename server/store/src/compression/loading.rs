@@ -6,7 +6,7 @@
 //!
 //! All methods require that no slot is locked.
 
-use super::Worker;
+use super::CompressionWorker;
 use crate::Dataset;
 use keyspace::Keyspace;
 use keyspace::compression::{DictionaryContent, DictionaryPreference};
@@ -30,7 +30,7 @@ pub enum LoadedItem {
     Command,
 }
 
-impl Worker<'_> {
+impl CompressionWorker<'_> {
     /// Continues the conversion while `continues` returns true. Returns true if no conversion is in progress afterward.
     fn convert_while(&mut self, continues: impl Fn() -> bool) -> bool {
         while self.state.conversion.is_some() && continues() {
@@ -55,7 +55,7 @@ impl Dataset {
     pub fn load_dictionary(&self, keyspace: &Keyspace, dictionary: DictionaryContent) {
         if keyspace.compression().is_on() {
             let mut guard = self.compression_state_of(keyspace);
-            let mut worker = Worker::new(self, keyspace, &mut guard);
+            let mut worker = CompressionWorker::new(self, keyspace, &mut guard);
             worker.state.loaded_dictionary = Some(dictionary);
             worker.try_loaded_dictionary();
         }
@@ -73,7 +73,7 @@ impl Dataset {
         }
         self.compress_edited_strings(clock::steady_ms());
         let (mut guard, began) = (self.compression_state_of(keyspace), clock::monotonic());
-        let mut worker = Worker::new(self, keyspace, &mut guard);
+        let mut worker = CompressionWorker::new(self, keyspace, &mut guard);
         let may_train = worker.state.loaded_dictionary.is_none()
             || item == LoadedItem::Command && worker.metrics().is_tight();
         worker.convert_while(|| began.elapsed() < LOADER_TIME_SLICE) && may_train && worker.is_outgrown()
@@ -91,7 +91,7 @@ impl Dataset {
     }
 
     pub fn review_loaded(&self, keyspace: &Keyspace) {
-        Worker::new(self, keyspace, &mut self.compression_state_of(keyspace))
+        CompressionWorker::new(self, keyspace, &mut self.compression_state_of(keyspace))
             .review(DictionaryPreference::Current, || ());
     }
 
@@ -103,7 +103,7 @@ impl Dataset {
         self.compress_edited_strings(i64::MAX);
         let (mut guard, began) = (self.compression_state_of(keyspace), clock::monotonic());
         let has_time = || !self.is_replica() || began.elapsed() < REPLICA_TIMEOUT;
-        let mut worker = Worker::new(self, keyspace, &mut guard);
+        let mut worker = CompressionWorker::new(self, keyspace, &mut guard);
         worker.try_loaded_dictionary();
         let (metrics, has_dictionary) = (worker.metrics(), worker.state.loaded_dictionary.is_some());
         if has_dictionary && !metrics.is_over_limit() {

@@ -85,14 +85,18 @@ struct CompressionState {
 }
 
 /// Runs reviews and conversions on a keyspace, using its locked [`CompressionState`].
-struct Worker<'a> {
+struct CompressionWorker<'a> {
     data: &'a Dataset,
     keyspace: &'a Keyspace,
     state: &'a mut CompressionState,
 }
 
-impl<'a> Worker<'a> {
-    fn new(data: &'a Dataset, keyspace: &'a Keyspace, state: &'a mut Option<CompressionState>) -> Worker<'a> {
+impl<'a> CompressionWorker<'a> {
+    fn new(
+        data: &'a Dataset,
+        keyspace: &'a Keyspace,
+        state: &'a mut Option<CompressionState>,
+    ) -> CompressionWorker<'a> {
         let generation = keyspace.compression().generation();
         state.take_if(|state| state.generation != generation);
         let state = state.get_or_insert_with(|| CompressionState {
@@ -104,7 +108,7 @@ impl<'a> Worker<'a> {
             loaded_dictionary: None,
             rng: fastrand::Rng::with_seed(os::random::seed()),
         });
-        Worker { data, keyspace, state }
+        CompressionWorker { data, keyspace, state }
     }
 
     fn metrics(&self) -> Metrics {
@@ -237,7 +241,7 @@ impl Dataset {
             return true;
         }
         let has_more_edits = self.compress_edited_string(clock::steady_ms());
-        let mut worker = Worker::new(self, &self.keyspace, &mut guard);
+        let mut worker = CompressionWorker::new(self, &self.keyspace, &mut guard);
         let continues = match worker.convert() {
             // Skip reviews while a backup is being restored, because they would sample only the keys restored so far.
             PassStatus::Complete if self.restore.has_dictionary() && !self.exceeds_memory_limit() => false,

@@ -4,7 +4,7 @@
 
 use super::cost::{ChargedUser, CostShares, Stopwatch};
 use super::journal::Journal;
-use super::queue::{Key, Queue, Size};
+use super::queue::{IndexSize, Key, Queue};
 use arc_swap::ArcSwap;
 use foldhash::HashSet;
 use os::work_memory::{MemoryCharge, QUEUED};
@@ -280,7 +280,7 @@ impl IndexContents {
         self.released_bytes.store(index.released_bytes(), Relaxed);
         self.unlinked_vectors.store(index.unlinked_vectors(), Relaxed);
         self.readers.lock().estimate(index.released_bytes());
-        let size = Size {
+        let size = IndexSize {
             documents: index.len(),
             bytes: memory_bytes + index.shared_bytes(),
             removed_bytes: orphan_bytes + index.dead_bytes(),

@@ -31,7 +31,7 @@ pub(super) type Key = Arc<[u8]>;
 
 /// The index metrics used to estimate how much memory deleted documents still occupy.
 #[derive(Default)]
-pub(super) struct Size {
+pub(super) struct IndexSize {
     pub documents: usize,
     pub bytes: usize,
     /// The part of `bytes` that belongs to removed documents.
@@ -60,7 +60,7 @@ pub(crate) struct Queue {
     removal_key_bytes: usize,
     /// The peak capacity of `pending`, because `HashMap::capacity` underreports after removals.
     pending_capacity: usize,
-    size: Size,
+    size: IndexSize,
     /// The memory that deleted keys still occupy in the index. It is charged to [`QUEUED`], and so excluded from
     /// `maxmemory`, because evicting more keys would not free it sooner. `garbage` is the part that is also in
     /// [`GARBAGE`].
@@ -85,7 +85,7 @@ impl Default for Queue {
             taken_removals: 0,
             removal_key_bytes: 0,
             pending_capacity: 0,
-            size: Size::default(),
+            size: IndexSize::default(),
             deleted: QUEUED.charge(0),
             garbage: GARBAGE.charge(0),
             growth: GROWTH.charge(0),
@@ -223,7 +223,7 @@ impl Queue {
         self.expiries.first().cloned()
     }
 
-    pub(super) fn set_size(&mut self, size: Size) {
+    pub(super) fn set_size(&mut self, size: IndexSize) {
         (self.size, self.taken_removals) = (size, 0);
         self.estimate_garbage();
     }
@@ -239,7 +239,7 @@ impl Queue {
     }
 
     fn estimate_garbage(&mut self) {
-        let Size { documents, bytes, removed_bytes, due_bytes } = self.size;
+        let IndexSize { documents, bytes, removed_bytes, due_bytes } = self.size;
         let each = bytes.saturating_sub(removed_bytes) / documents.max(1);
         let pending_bytes =
             (self.removals + self.taken_removals).min(documents) * each + self.removal_key_bytes;

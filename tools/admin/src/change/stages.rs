@@ -15,7 +15,7 @@ use survey::{Error, Interrupt, Logins, prompt};
 /// How long to wait for a change to take effect, for example for a library to reach a replica.
 pub(super) const TIMEOUT_MS: u64 = 30_000;
 
-type Check = Box<dyn Fn(&mut Node) -> Result<bool, Error>>;
+type CompletionCheck = Box<dyn Fn(&mut Node) -> Result<bool, Error>>;
 
 /// What one node does in a stage.
 pub(super) struct Step {
@@ -23,7 +23,7 @@ pub(super) struct Step {
     /// Describes the difference, without secrets.
     text: String,
     commands: Vec<Command>,
-    is_done: Check,
+    is_done: CompletionCheck,
     /// The rollback command, sent if the node refuses new connections after the change.
     pub undo: Option<Command>,
 }

@@ -3,7 +3,7 @@
 
 use super::align::SettingsCopyPlan;
 use super::change::ClusterOperation;
-use super::steps::Runner;
+use super::steps::ResizeRunner;
 use crate::args::resize::{AddNode, Fix, RemoveNode, ResizeCommand};
 use client::Address;
 use client::topology::Node;
@@ -68,7 +68,7 @@ fn add_node(args: &AddNode, interrupt: &Interrupt) -> Result<(), Error> {
         (None, None) => return Err(Error::refused(&args.node, "is a replica of an unknown master")),
     };
     let mut runner =
-        Runner { changer, facts, subject, name: &args.node, waits_for_data: !args.no_wait, alignment };
+        ResizeRunner { changer, facts, subject, name: &args.node, waits_for_data: !args.no_wait, alignment };
     if runner.approve_and_run(&steps)? && master.is_none() {
         let cluster = &runner.changer.cluster;
         match cluster.nodes().find(|node| node.id == runner.facts.node(subject).id && node.is_master()) {
@@ -206,7 +206,7 @@ fn remove_node(args: &RemoveNode, interrupt: &Interrupt) -> Result<(), Error> {
     };
     let facts = facts_of(&mut changer.cluster);
     let steps = facts.remove(subject)?;
-    let mut runner = Runner {
+    let mut runner = ResizeRunner {
         changer,
         facts,
         subject,

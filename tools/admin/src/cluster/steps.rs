@@ -12,7 +12,7 @@ use operations::plan::resize::{Membership, ResizePlanner, Step};
 use operations::{losses, membership, replicas, steady};
 use survey::{Error, Interrupt};
 
-pub(super) struct Runner<'a, 'i> {
+pub(super) struct ResizeRunner<'a, 'i> {
     pub changer: &'a mut ClusterOperation<'i>,
     /// The node data used for planning. Its indexes match the cluster's members only until a step reloads the cluster.
     pub facts: ResizePlanner,
@@ -24,7 +24,7 @@ pub(super) struct Runner<'a, 'i> {
     pub alignment: SettingsCopyPlan,
 }
 
-impl Runner<'_, '_> {
+impl ResizeRunner<'_, '_> {
     /// Shows the plan, asks for approval and runs the steps. Returns `false` for a dry run.
     pub(super) fn approve_and_run(&mut self, steps: &[Step]) -> Result<bool, Error> {
         let mut permit = membership::KEEP_ALL_KEYS;
@@ -108,7 +108,7 @@ impl Runner<'_, '_> {
         let subject = self.subject;
         let name = self.name;
         let is_new = self.is_new();
-        let Runner { changer, facts, .. } = self;
+        let ResizeRunner { changer, facts, .. } = self;
         match step {
             Step::Align => self.alignment.apply(&mut changer.cluster.members[subject], approval),
             Step::Join { master } => {

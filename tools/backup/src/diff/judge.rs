@@ -34,7 +34,7 @@ pub(super) struct Rechecker<'j> {
 }
 
 /// The mismatched keys that are waiting to be rechecked.
-pub(super) struct Queue {
+pub(super) struct RecheckQueue {
     slots: [SlotSet; 2],
     suspects: Vec<SuspectKey>,
     name_bytes: usize,
@@ -42,16 +42,16 @@ pub(super) struct Queue {
     watch: Stopwatch,
 }
 
-impl Queue {
+impl RecheckQueue {
     fn stage(&self) -> Stage {
         if self.unequal < THOROUGH_MAX { Stage::Thorough } else { Stage::Quick }
     }
 }
 
 impl Rechecker<'_> {
-    pub(super) fn queue(&self) -> Queue {
+    pub(super) fn queue(&self) -> RecheckQueue {
         let slots = self.sides.each_ref().map(Side::slots);
-        Queue { slots, suspects: Vec::new(), name_bytes: 0, unequal: 0, watch: Stopwatch::start() }
+        RecheckQueue { slots, suspects: Vec::new(), name_bytes: 0, unequal: 0, watch: Stopwatch::start() }
     }
 
     fn rules(&self, key: &[u8], unix_ms: i64) -> CompareRules {
@@ -63,7 +63,7 @@ impl Rechecker<'_> {
 
     pub(super) fn add(
         &mut self,
-        queue: &mut Queue,
+        queue: &mut RecheckQueue,
         Mismatch { db, key, sides }: Mismatch<'_>,
     ) -> Result<(), Error> {
         let slot = Slot::of(key);
@@ -89,7 +89,7 @@ impl Rechecker<'_> {
     /// Rechecks the keys until at most `left` lack a verdict.
     ///
     /// Large keys are rechecked afterward and one at a time, so that they do not use up the time of the others.
-    pub(super) fn decide(&mut self, queue: &mut Queue, left: usize) -> Result<(), Error> {
+    pub(super) fn decide(&mut self, queue: &mut RecheckQueue, left: usize) -> Result<(), Error> {
         let mut all = std::mem::take(&mut queue.suspects);
         self.step(&mut all, queue, queue.stage())?;
         let (mut large, mut small): (Vec<_>, Vec<_>) = all.into_iter().partition(|suspect| suspect.is_large);
@@ -104,7 +104,7 @@ impl Rechecker<'_> {
     fn recheck(
         &mut self,
         suspects: &mut Vec<SuspectKey>,
-        queue: &mut Queue,
+        queue: &mut RecheckQueue,
         left: usize,
         group_size: usize,
     ) -> Result<(), Error> {
@@ -145,7 +145,7 @@ impl Rechecker<'_> {
     fn follow(
         &mut self,
         few: &mut Vec<SuspectKey>,
-        queue: &mut Queue,
+        queue: &mut RecheckQueue,
         stage: Stage,
         wait_ms: u64,
     ) -> Result<(), Error> {
@@ -162,7 +162,12 @@ impl Rechecker<'_> {
     }
 
     /// Reads keys once more, and removes those that have a verdict.
-    fn step(&mut self, suspects: &mut Vec<SuspectKey>, queue: &mut Queue, stage: Stage) -> Result<(), Error> {
+    fn step(
+        &mut self,
+        suspects: &mut Vec<SuspectKey>,
+        queue: &mut RecheckQueue,
+        stage: Stage,
+    ) -> Result<(), Error> {
         for (number, side) in self.sides.iter_mut().enumerate() {
             let Side::Servers(servers) = side else { continue };
             let mut wanted = Vec::from_iter(suspects.iter_mut().filter(|suspect| suspect.wants(number)));

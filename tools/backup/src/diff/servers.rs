@@ -3,7 +3,7 @@
 use super::args::{Args, SideSettings};
 use super::definitions::Definitions;
 use super::progress::Progress;
-use crate::deployment::{Deployment, Kind, Layout};
+use crate::deployment::{Deployment, Kind, ShardLayout};
 use crate::save::owners::{self, SlotOwnership};
 use crate::scanning::{AbortFlag, Node, check_layout, in_few_threads};
 use crate::timeout::{RetryDeadline, sleep};
@@ -67,7 +67,7 @@ impl Servers {
         Ok(view.members().map(|node| node.id.clone()).collect())
     }
 
-    fn layout(&mut self) -> Result<Layout, Error> {
+    fn layout(&mut self) -> Result<ShardLayout, Error> {
         if self.only_node { owners::of_one_node(&self.deployment) } else { self.deployment.layout() }
     }
 

@@ -2,7 +2,7 @@
 
 use super::indexes::Indexes;
 use super::target::{Master, Target};
-use super::{Job, Mode, compare};
+use super::{ExistingKeysPolicy, RestoreJob, compare};
 use client::Value;
 use common::parallel::in_parallel;
 use protocol::{SLOT_COUNT, Slot};
@@ -28,13 +28,17 @@ pub(super) struct AffectedKeys {
 }
 
 impl AffectedKeys {
-    pub(super) fn take(target: &mut Target, job: &Job, indexes: &Indexes) -> Result<AffectedKeys, Error> {
+    pub(super) fn take(
+        target: &mut Target,
+        job: &RestoreJob,
+        indexes: &Indexes,
+    ) -> Result<AffectedKeys, Error> {
         let mut census = AffectedKeys::new();
         if job.replaces_all() {
             for (db, keys) in target.masters.iter().flat_map(|master| master.info.databases()) {
                 *census.databases.entry(db).or_default() += keys;
             }
-        } else if job.mode == Mode::Replace {
+        } else if job.mode == ExistingKeysPolicy::Replace {
             census = target.retry(|target| AffectedKeys::of_scope(target, job, indexes))?;
         } else if target.keys_in(job.selection.db) > 0 {
             let size_command = size_command(&mut target.masters[0]);
@@ -49,7 +53,7 @@ impl AffectedKeys {
         AffectedKeys { slots: vec![KeyTotals::default(); SLOT_COUNT], databases: BTreeMap::new() }
     }
 
-    fn of_scope(target: &mut Target, job: &Job, indexes: &Indexes) -> Result<AffectedKeys, Error> {
+    fn of_scope(target: &mut Target, job: &RestoreJob, indexes: &Indexes) -> Result<AffectedKeys, Error> {
         let census = Mutex::new(AffectedKeys::new());
         let slots = job.scope.with_doubtful();
         in_parallel(&mut target.masters, |master| {

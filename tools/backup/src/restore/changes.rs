@@ -4,35 +4,35 @@ use super::census::AffectedKeys;
 use super::indexes::Indexes;
 use super::libraries::Libraries;
 use super::target::Target;
-use super::{Job, Mode};
+use super::{ExistingKeysPolicy, RestoreJob};
 use common::approval::{AffectedData, Effect, Loss, LossPermit, Plan};
 use common::progress::counted;
 use survey::Error;
 
-pub(super) struct Changes {
+pub(super) struct RestoreChanges {
     pub census: AffectedKeys,
     pub libraries: Libraries,
     pub indexes: Indexes,
 }
 
-impl Changes {
-    pub(super) fn find(target: &mut Target, job: &Job) -> Result<Changes, Error> {
+impl RestoreChanges {
+    pub(super) fn find(target: &mut Target, job: &RestoreJob) -> Result<RestoreChanges, Error> {
         let libraries = target.retry(|target| Libraries::compare(target, job))?;
         let indexes = target.retry(|target| Indexes::compare(target, job))?;
-        Ok(Changes { census: AffectedKeys::take(target, job, &indexes)?, libraries, indexes })
+        Ok(RestoreChanges { census: AffectedKeys::take(target, job, &indexes)?, libraries, indexes })
     }
 
     /// Returns what the restore does to existing keys. Even a target that started empty can have client keys when a
     /// restore resumes.
-    fn effect(&self, job: &Job) -> Option<Effect> {
+    fn effect(&self, job: &RestoreJob) -> Option<Effect> {
         match job.mode {
-            Mode::Refuse if self.census.databases.is_empty() => None,
-            Mode::Refuse | Mode::Merge => Some(Effect::Overwrite),
-            Mode::Replace => Some(Effect::Delete),
+            ExistingKeysPolicy::Refuse if self.census.databases.is_empty() => None,
+            ExistingKeysPolicy::Refuse | ExistingKeysPolicy::Merge => Some(Effect::Overwrite),
+            ExistingKeysPolicy::Replace => Some(Effect::Delete),
         }
     }
 
-    pub(super) fn plan(&self, target: &Target, job: &Job) -> Plan {
+    pub(super) fn plan(&self, target: &Target, job: &RestoreJob) -> Plan {
         let keys = |count| counted(count, "key", "keys");
         let present = keys(target.keys());
         let new = keys(job.contents.keys);
@@ -42,7 +42,7 @@ impl Changes {
             plan.steps.push(format!("Skips {} in other databases or slots.", keys(job.contents.other_keys)));
         }
         if let Some(effect) = self.effect(job) {
-            let verb = if job.mode == Mode::Replace { "Deletes" } else { "Overwrites" };
+            let verb = if job.mode == ExistingKeysPolicy::Replace { "Deletes" } else { "Overwrites" };
             let databases = self.census.databases.iter();
             plan.steps
                 .extend(databases.map(|(db, count)| format!("{verb} {} in database {db}.", keys(*count))));
@@ -56,7 +56,7 @@ impl Changes {
     /// Lists the keys that will be lost. `--replace` guarantees that no old key remains, so this includes keys in
     /// `doubtful` slots, which the files may not cover. The `LossPermit` excludes those slots, so such a plan is
     /// rejected.
-    fn lost_keys(&self, target: &Target, job: &Job, effect: Effect) -> Vec<Loss> {
+    fn lost_keys(&self, target: &Target, job: &RestoreJob, effect: Effect) -> Vec<Loss> {
         let mut losses = Vec::new();
         for master in &target.masters {
             let loss = |slots| {
@@ -77,7 +77,7 @@ impl Changes {
         losses
     }
 
-    pub(super) fn permit(&self, job: &Job) -> LossPermit {
+    pub(super) fn permit(&self, job: &RestoreJob) -> LossPermit {
         let keys = AffectedData::Keys(job.scope.keys_in(&job.scope.slots));
         let mut allowed = Vec::from_iter(self.effect(job).map(|effect| (effect, keys)));
         if job.scope.is_whole {
@@ -87,7 +87,7 @@ impl Changes {
         if job.replaces_documents() {
             allowed.extend(self.indexes.lost().map(|index| (Effect::Delete, index)));
         }
-        let advice = if job.mode == Mode::Replace {
+        let advice = if job.mode == ExistingKeysPolicy::Replace {
             "The files have no keys in these slots and may come from other shards. Specify the slots to replace \
              with --slots (0-16383 for all), or pass --merge"
         } else {

@@ -2,8 +2,8 @@
 //! restore can resume from any machine. Each master stores it as a note, with RESTORE-STATE SET. If any master lacks
 //! that command, it is also stored in a key. The *claimed* masters are those that the restore writes to.
 
-use super::Job;
-use super::raised_limit::Limit;
+use super::RestoreJob;
+use super::raised_limit::OriginalMaxmemory;
 use super::target::{Master, Target};
 use crate::contents::Position;
 use crate::deployment::with_short_timeout;
@@ -16,7 +16,7 @@ use survey::Error;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Checkpoint {
-    /// See [`super::Job::id`].
+    /// See [`super::RestoreJob::id`].
     pub job: String,
     /// See [`super::scope::Scope::id`].
     #[serde(default)]
@@ -30,7 +30,7 @@ pub(super) struct Checkpoint {
     /// When the checkpoint was written, according to the target's clock.
     pub unix_ms: i64,
     #[serde(default)]
-    pub limits: Vec<Limit>,
+    pub limits: Vec<OriginalMaxmemory>,
     /// An unfinished restore of other keys, which stays unfinished after this one.
     pub other: Option<Box<Checkpoint>>,
 }
@@ -51,7 +51,7 @@ impl Checkpoint {
 
     /// Returns the restores that remain unfinished after `job`. Their progress is reset, because their keys may have
     /// changed.
-    pub(super) fn left_by(&self, job: &Job) -> Option<Box<Checkpoint>> {
+    pub(super) fn left_by(&self, job: &RestoreJob) -> Option<Box<Checkpoint>> {
         let other = self.other.as_ref().and_then(|other| other.left_by(job));
         if self.job == job.id() || self.scope == job.scope.id() || job.scope.has_all_keys() {
             return other;

@@ -1,8 +1,8 @@
 //! Checks that run before a restore changes anything.
 
 use super::target::{Master, Target};
-use super::{Job, Mode};
-use crate::contents::Contents;
+use super::{ExistingKeysPolicy, RestoreJob};
+use crate::contents::ArchiveContents;
 use client::printable;
 use common::progress::counted;
 use persistence::rdb::{Recipient, library};
@@ -15,10 +15,10 @@ use survey::{Error, InSync, InSyncStatus};
 pub(super) fn no_keys(
     target: &Target,
     db: Option<u64>,
-    mode: Mode,
+    mode: ExistingKeysPolicy,
     is_unfinished: bool,
 ) -> Result<(), Error> {
-    if mode != Mode::Refuse || target.keys_in(db) == 0 {
+    if mode != ExistingKeysPolicy::Refuse || target.keys_in(db) == 0 {
         return Ok(());
     }
     let origin =
@@ -30,7 +30,7 @@ pub(super) fn no_keys(
 }
 
 /// Checks that the target has the slots, databases and types of the keys, and accepts their sizes.
-pub(super) fn can_hold(target: &mut Target, job: &Job) -> Result<(), Error> {
+pub(super) fn can_hold(target: &mut Target, job: &RestoreJob) -> Result<(), Error> {
     let contents = &job.contents;
     if contents.other_keys > 0 && contents.keys + contents.expired_keys == 0 {
         let mut wanted = job.scope.keys_in(&job.selection.slots);
@@ -87,8 +87,8 @@ fn lacks_command(master: &mut Master, name: &str) -> bool {
     known.is_ok_and(|known| known.items().iter().all(|command| command.items().is_empty()))
 }
 
-fn refusal(master: &mut Master, job: &Job) -> Result<Option<String>, Error> {
-    let Contents { forms, last_db, longest_payload: (len, longest), libraries, .. } = &job.contents;
+fn refusal(master: &mut Master, job: &RestoreJob) -> Result<Option<String>, Error> {
+    let ArchiveContents { forms, last_db, longest_payload: (len, longest), libraries, .. } = &job.contents;
     let unfit = forms.iter().find_map(|(form, key)| Some((key, form.refusal(master.recipient)?)));
     if let Some((key, reason)) = unfit {
         return Ok(Some(format!("the key '{}' {reason}. Use --match to select other keys", printable(key))));

@@ -1,7 +1,7 @@
 //! `--replace`: deletes the target's keys within the scope of the restore. The checkpoint is kept, so that backups can
 //! detect the unfinished restore.
 
-use super::Job;
+use super::RestoreJob;
 use super::checkpoint::Checkpoint;
 use super::target::{Master, Target};
 use crate::timeout::sleep;
@@ -18,7 +18,7 @@ const FREEING_MS_MAX: u64 = 600_000;
 
 pub(super) fn run(
     target: &mut Target,
-    job: &Job,
+    job: &RestoreJob,
     checkpoint: &Checkpoint,
     may_flush: bool,
     approval: &Approval,

@@ -2,7 +2,7 @@
 
 use super::checkpoint::Checkpoint;
 use super::target::{CLOCK_MARGIN_MS, Target};
-use super::{Job, Mode};
+use super::{ExistingKeysPolicy, RestoreJob};
 use client::{Value, printable};
 use common::print_line;
 use common::progress::{self, counted};
@@ -17,12 +17,12 @@ struct AbsentKeys {
 }
 
 /// Checks that every restored key exists, unless the key counts already prove it.
-pub(super) fn run(target: &mut Target, job: &Job, libraries: u64) -> Result<(), Error> {
+pub(super) fn run(target: &mut Target, job: &RestoreJob, libraries: u64) -> Result<(), Error> {
     target.reconnect()?;
     let checkpoints = u64::from(Checkpoint::in_key(target)?.is_some());
     let sent = job.contents.keys;
     let present = target.keys().saturating_sub(checkpoints);
-    let was_empty = job.mode == Mode::Refuse && job.scope.db.is_none() || job.replaces_all();
+    let was_empty = job.mode == ExistingKeysPolicy::Refuse && job.scope.db.is_none() || job.replaces_all();
     let absent =
         if was_empty && sent == present { AbsentKeys::default() } else { look_for_keys(target, job)? };
     if let Some(key) = absent.first_missing {
@@ -49,7 +49,7 @@ pub(super) fn run(target: &mut Target, job: &Job, libraries: u64) -> Result<(), 
     Ok(())
 }
 
-fn look_for_keys(target: &mut Target, job: &Job) -> Result<AbsentKeys, Error> {
+fn look_for_keys(target: &mut Target, job: &RestoreJob) -> Result<AbsentKeys, Error> {
     let mut absent = AbsentKeys::default();
     ask_for_keys(target, job, "comparing", &[b"EXISTS"], |key, reply| match reply {
         Value::Integer(0) if key.may_have_expired => absent.expired += 1,
@@ -71,7 +71,7 @@ pub(super) struct QueriedKey {
 /// Runs `command` with each restored key as its last argument, and passes the replies to `take`.
 pub(super) fn ask_for_keys(
     target: &mut Target,
-    job: &Job,
+    job: &RestoreJob,
     activity: &'static str,
     command: &[&[u8]],
     mut take: impl FnMut(QueriedKey, Value),

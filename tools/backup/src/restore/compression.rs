@@ -1,7 +1,7 @@
 //! Chooses a dictionary for each master that has `value-compression` enabled, and measures the compressed size of its
 //! strings.
 
-use super::Job;
+use super::RestoreJob;
 use super::target::{Master, Target};
 use keyspace::compression::{DictionaryContent, Reservoir, SizeMeter, TRAINING_BYTES, train};
 use keyspace::types::allocated;
@@ -16,7 +16,7 @@ const MIN_SAMPLE_BYTES: usize = 1 << 20;
 
 /// The memory usage of the compressible strings that will be restored to one master.
 #[derive(Clone, Default)]
-pub(super) struct Measurement {
+pub(super) struct CompressedSizes {
     dictionary: DictionaryContent,
     /// The strings' uncompressed size, as counted in `SlotUsage::memory`. `rounding_bytes` is their allocator rounding
     /// overhead.
@@ -28,10 +28,10 @@ pub(super) struct Measurement {
 
 /// The measurement for each master that has compression enabled, keyed by the master's first slot.
 #[derive(Default)]
-pub(super) struct Measurements(BTreeMap<u16, Measurement>);
+pub(super) struct CompressedSizesByMaster(BTreeMap<u16, CompressedSizes>);
 
-impl Measurements {
-    pub(super) fn of(&self, master: &Master) -> Option<&Measurement> {
+impl CompressedSizesByMaster {
+    pub(super) fn of(&self, master: &Master) -> Option<&CompressedSizes> {
         self.0.get(&master.slots.numbers().next()?)
     }
 }
@@ -41,7 +41,7 @@ fn is_enabled(master: &Master) -> bool {
 }
 
 /// Returns the dictionary of the file that has the most data for a master.
-fn saved_dictionary<'j>(master: &Master, job: &'j Job) -> Option<&'j DictionaryContent> {
+fn saved_dictionary<'j>(master: &Master, job: &'j RestoreJob) -> Option<&'j DictionaryContent> {
     let mut bytes_by_file = BTreeMap::<usize, u64>::new();
     for slot in master.slots.iter().map(|slot| &job.contents.slots[slot.index()]) {
         *bytes_by_file.entry(slot.file).or_default() += slot.memory.bytes;
@@ -52,13 +52,13 @@ fn saved_dictionary<'j>(master: &Master, job: &'j Job) -> Option<&'j DictionaryC
 
 /// The dictionaries that [`measure`] compares.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Candidates {
+pub(super) enum DictionaryCandidates {
     Saved,
     /// Also trains a new dictionary, because the saved one may be missing or unsuitable for the selected keys.
     SavedAndTrained,
 }
 
-fn train_dictionaries(masters: &[&Master], job: &Job) -> Result<Vec<DictionaryContent>, Error> {
+fn train_dictionaries(masters: &[&Master], job: &RestoreJob) -> Result<Vec<DictionaryContent>, Error> {
     let sample_bytes = (SAMPLES_BYTES / masters.len().max(1)).clamp(MIN_SAMPLE_BYTES, TRAINING_BYTES);
     let mut samples = Vec::from_iter(masters.iter().map(|_| Reservoir::new(sample_bytes)));
     for_each_string(masters, job, |master, key, text| {
@@ -70,10 +70,10 @@ fn train_dictionaries(masters: &[&Master], job: &Job) -> Result<Vec<DictionaryCo
 /// Compresses every string with each candidate. Returns the best result for each master, or `None` without any candidate.
 pub(super) fn measure(
     target: &Target,
-    job: &Job,
-    candidates: Candidates,
-) -> Result<Option<Measurements>, Error> {
-    let trains = candidates == Candidates::SavedAndTrained;
+    job: &RestoreJob,
+    candidates: DictionaryCandidates,
+) -> Result<Option<CompressedSizesByMaster>, Error> {
+    let trains = candidates == DictionaryCandidates::SavedAndTrained;
     let has_candidate =
         |master: &&Master| is_enabled(master) && (trains || saved_dictionary(master, job).is_some());
     let masters = Vec::from_iter(target.masters.iter().filter(has_candidate));
@@ -82,7 +82,7 @@ pub(super) fn measure(
     }
     let mut trained = if trains { train_dictionaries(&masters, job)? } else { Vec::new() }.into_iter();
     let candidate = |dictionary: DictionaryContent| {
-        (SizeMeter::new(dictionary.clone()), Measurement { dictionary, ..Measurement::default() })
+        (SizeMeter::new(dictionary.clone()), CompressedSizes { dictionary, ..CompressedSizes::default() })
     };
     let mut candidates = Vec::from_iter(masters.iter().map(|master| {
         let saved = saved_dictionary(master, job).cloned();
@@ -102,13 +102,13 @@ pub(super) fn measure(
         let (_, best) = candidates.into_iter().min_by_key(|(_, sums)| sums.compressed_bytes)?;
         Some((master.slots.numbers().next()?, best))
     });
-    Ok(Some(Measurements(best.collect())))
+    Ok(Some(CompressedSizesByMaster(best.collect())))
 }
 
 /// Visits the compressible strings that are restored to `masters`, with the index of their master.
 fn for_each_string(
     masters: &[&Master],
-    job: &Job,
+    job: &RestoreJob,
     mut visit: impl FnMut(usize, &Key<'_>, &[u8]),
 ) -> Result<(), Error> {
     job.for_each_saved_key(|key, is_restored| {
@@ -121,7 +121,7 @@ fn for_each_string(
 }
 
 /// Sends the measured or saved dictionary to each master that keeps no keys of its own.
-pub(super) fn send_dictionaries(target: &mut Target, job: &Job) -> Result<(), Error> {
+pub(super) fn send_dictionaries(target: &mut Target, job: &RestoreJob) -> Result<(), Error> {
     let Target { masters, room, .. } = target;
     for master in
         masters.iter_mut().filter(|master| is_enabled(master) && master.has_state() && room.empties(master))

@@ -2,7 +2,7 @@
 
 use super::indexes::Indexes;
 use super::target::Target;
-use super::{Job, Mode, compare};
+use super::{ExistingKeysPolicy, RestoreJob, compare};
 use common::approval::Keys;
 use keyspace::Type;
 use keyspace::types::hash::HashValue;
@@ -27,7 +27,7 @@ type Shard = u16;
 /// Returns the memory that the indexes take on each master.
 pub(super) fn measure(
     target: &mut Target,
-    job: &Job,
+    job: &RestoreJob,
     indexes: &Indexes,
 ) -> Result<BTreeMap<Shard, u64>, Error> {
     let definitions: Vec<Arc<Definition>> = indexes.resulting.iter().cloned().map(Arc::new).collect();
@@ -41,7 +41,7 @@ pub(super) fn measure(
     // A new index also covers documents that remain in the target. Use the saved documents as a sample of those.
     let new =
         definitions.iter().filter(|index| job.may_keep_documents(target) && indexes.is_new(index.name()));
-    let mut of_kept: Vec<Sample> = new.map(Sample::new).collect();
+    let mut of_kept: Vec<SampleIndex> = new.map(SampleIndex::new).collect();
     let mut of_restored = BTreeMap::new();
     let bytes_max = SAMPLES_BYTES_MAX / (definitions.len() * firsts.len() + of_kept.len());
     job.for_each_saved_key(|key, is_restored| {
@@ -50,8 +50,9 @@ pub(super) fn measure(
         for (number, index) in
             definitions.iter().enumerate().filter(|(_, index)| is_restored && has_key(index))
         {
-            let sample =
-                of_restored.entry((shards[key.slot.index()], number)).or_insert_with(|| Sample::new(index));
+            let sample = of_restored
+                .entry((shards[key.slot.index()], number))
+                .or_insert_with(|| SampleIndex::new(index));
             sample.add(&key.raw, bytes_max)?;
         }
         of_kept
@@ -80,8 +81,8 @@ fn is_document(index: &Definition, db: u64, key: &[u8], type_name: &str) -> bool
 /// slot to its shard.
 fn count_kept(
     target: &mut Target,
-    job: &Job,
-    samples: &[Sample],
+    job: &RestoreJob,
+    samples: &[SampleIndex],
     shards: &[Shard],
 ) -> Result<BTreeMap<(Shard, usize), i64>, Error> {
     if samples.is_empty() {
@@ -94,7 +95,8 @@ fn count_kept(
             *counts.entry((shards[Slot::of(key).index()], number)).or_default() += change;
         }
     };
-    let deleted = if job.mode == Mode::Replace { job.scope.slots.clone() } else { SlotSet::default() };
+    let deleted =
+        if job.mode == ExistingKeysPolicy::Replace { job.scope.slots.clone() } else { SlotSet::default() };
     let mut counts = target.retry(|target| {
         let mut counts = BTreeMap::new();
         for master in &mut target.masters {
@@ -109,7 +111,7 @@ fn count_kept(
         }
         Ok(counts)
     })?;
-    if job.mode != Mode::Replace {
+    if job.mode != ExistingKeysPolicy::Replace {
         compare::ask_for_keys(target, job, "planning", &[b"TYPE"], |key, reply| {
             count(&mut counts, key.db, &key.name, &reply.text(), -1);
         })?;
@@ -117,7 +119,7 @@ fn count_kept(
     Ok(counts)
 }
 
-struct Sample {
+struct SampleIndex {
     definition: Arc<Definition>,
     index: Index,
     /// The growth curve: pairs of cumulative document bytes and index memory, starting at zero.
@@ -127,10 +129,10 @@ struct Sample {
     bytes: u64,
 }
 
-impl Sample {
-    fn new(definition: &Arc<Definition>) -> Sample {
+impl SampleIndex {
+    fn new(definition: &Arc<Definition>) -> SampleIndex {
         let index = Index::new(definition.clone(), 0);
-        Sample { definition: definition.clone(), index, growth: vec![(0, 0)], count: 0, bytes: 0 }
+        SampleIndex { definition: definition.clone(), index, growth: vec![(0, 0)], count: 0, bytes: 0 }
     }
 
     fn add(&mut self, raw: &RawKey<'_>, bytes_max: usize) -> Result<(), ReadError> {

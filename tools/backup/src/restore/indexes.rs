@@ -2,7 +2,7 @@
 //! the others.
 
 use super::target::Target;
-use super::{Job, Mode};
+use super::{ExistingKeysPolicy, RestoreJob};
 use crate::index_info;
 use client::{Value, field, printable};
 use common::approval::{AffectedData, Approval, Effect, Loss, Plan};
@@ -30,7 +30,7 @@ pub(super) struct Indexes {
 }
 
 impl Indexes {
-    pub(super) fn compare(target: &mut Target, job: &Job) -> Result<Indexes, Error> {
+    pub(super) fn compare(target: &mut Target, job: &RestoreJob) -> Result<Indexes, Error> {
         let mut indexes = Indexes::default();
         let saved = &job.contents.indexes;
         let are_wanted = job.scope.pattern.is_none() && job.scope.has_db(0);
@@ -133,14 +133,19 @@ impl Indexes {
     }
 
     /// Returns what happens to an index of the target. `is_equal` compares it with the saved one, where possible.
-    fn effect_on(name: &[u8], is_equal: Option<bool>, drops_others: bool, job: &Job) -> Option<Effect> {
+    fn effect_on(
+        name: &[u8],
+        is_equal: Option<bool>,
+        drops_others: bool,
+        job: &RestoreJob,
+    ) -> Option<Effect> {
         let is_saved =
             [Kind::Index, Kind::Alias].iter().any(|kind| job.contents.indexes.get(*kind, name).is_some());
         match job.mode {
             _ if !job.has_all_documents() || is_equal == Some(true) => None,
-            Mode::Refuse if is_equal == Some(false) => Some(Effect::Overwrite),
-            Mode::Replace if is_saved => Some(Effect::Overwrite),
-            Mode::Replace if drops_others => Some(Effect::Delete),
+            ExistingKeysPolicy::Refuse if is_equal == Some(false) => Some(Effect::Overwrite),
+            ExistingKeysPolicy::Replace if is_saved => Some(Effect::Overwrite),
+            ExistingKeysPolicy::Replace if drops_others => Some(Effect::Delete),
             _ => None,
         }
     }
@@ -165,7 +170,12 @@ impl Indexes {
 
     /// Creates the indexes. A rejected definition is only reported, because the keys matter more. See
     /// [`Indexes::check_created`].
-    pub(super) fn create(&self, target: &mut Target, job: &Job, approval: &Approval) -> Result<(), Error> {
+    pub(super) fn create(
+        &self,
+        target: &mut Target,
+        job: &RestoreJob,
+        approval: &Approval,
+    ) -> Result<(), Error> {
         if !self.are_restored {
             return Ok(());
         }
@@ -228,7 +238,7 @@ impl Indexes {
 
     /// Fails if the target supports search but lacks a saved index, or still has an old definition that should have
     /// been replaced.
-    pub(super) fn check_created(&self, target: &mut Target, job: &Job) -> Result<(), Error> {
+    pub(super) fn check_created(&self, target: &mut Target, job: &RestoreJob) -> Result<(), Error> {
         let replaces = job.replaces_documents();
         let names = job.contents.indexes.iter(Kind::Index).map(|(name, _)| name);
         for name in names.filter(|name| self.are_restored && !self.left_out.contains(*name)) {
@@ -254,7 +264,7 @@ impl Indexes {
 }
 
 /// Returns the saved names that are indexes on the target. A fallback for FT._LIST, which requires `@admin`.
-fn saved_names_in_use(target: &mut Target, job: &Job) -> Result<Vec<Vec<u8>>, Error> {
+fn saved_names_in_use(target: &mut Target, job: &RestoreJob) -> Result<Vec<Vec<u8>>, Error> {
     let mut names = Vec::new();
     for (name, _) in [Kind::Index, Kind::Alias].into_iter().flat_map(|kind| job.contents.indexes.iter(kind)) {
         names.extend(resolve(target, name)?.filter(|index| index == name));
@@ -263,7 +273,7 @@ fn saved_names_in_use(target: &mut Target, job: &Job) -> Result<Vec<Vec<u8>>, Er
 }
 
 /// Returns the target's aliases whose names refer to something else in the files.
-fn replaced_aliases(target: &mut Target, job: &Job) -> Result<Vec<Loss>, Error> {
+fn replaced_aliases(target: &mut Target, job: &RestoreJob) -> Result<Vec<Loss>, Error> {
     let mut losses = Vec::new();
     for kind in [Kind::Index, Kind::Alias] {
         for (name, record) in job.contents.indexes.iter(kind) {

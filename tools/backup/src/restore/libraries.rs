@@ -1,6 +1,6 @@
 //! Restores function libraries. They are global, so a partial restore never replaces one.
 
-use super::Job;
+use super::RestoreJob;
 use super::target::{Master, Target};
 use client::printable;
 use common::approval::{AffectedData, Approval, Effect, Loss, Plan};
@@ -20,7 +20,7 @@ pub(super) struct Libraries {
 }
 
 impl Libraries {
-    pub(super) fn compare(target: &mut Target, job: &Job) -> Result<Libraries, Error> {
+    pub(super) fn compare(target: &mut Target, job: &RestoreJob) -> Result<Libraries, Error> {
         let mut libraries = Libraries { slots: job.scope.with_doubtful(), ..Libraries::default() };
         if job.scope.pattern.is_some() || job.contents.libraries.is_empty() {
             return Ok(libraries);
@@ -50,7 +50,7 @@ impl Libraries {
         Ok(libraries)
     }
 
-    pub(super) fn declare(&self, plan: &mut Plan, job: &Job) {
+    pub(super) fn declare(&self, plan: &mut Plan, job: &RestoreJob) {
         let reason = if job.scope.may_be_whole {
             "the files may cover only some shards. To replace it, pass --slots 0-16383"
         } else {
@@ -67,7 +67,12 @@ impl Libraries {
         (self.codes.len() - self.kept.len()) as u64
     }
 
-    pub(super) fn load(&self, target: &mut Target, job: &Job, approval: &Approval) -> Result<(), Error> {
+    pub(super) fn load(
+        &self,
+        target: &mut Target,
+        job: &RestoreJob,
+        approval: &Approval,
+    ) -> Result<(), Error> {
         approval.require(&self.losses)?;
         let all = functions::dump(self.codes.iter().map(Vec::as_slice));
         // Replace all libraries together, because a function may have moved from one to another.

@@ -2,7 +2,7 @@
 
 use super::checkpoint::Checkpoint;
 use super::target::{SentBatch, Target};
-use super::{Job, Mode, large};
+use super::{ExistingKeysPolicy, RestoreJob, large};
 use crate::archive::RdbFile;
 use crate::contents::Position;
 use common::approval::{Approval, Effect};
@@ -28,11 +28,11 @@ struct Loader<'l> {
 
 pub(super) fn run(
     target: &mut Target,
-    job: &Job,
+    job: &RestoreJob,
     checkpoint: &mut Checkpoint,
     approval: &Approval,
 ) -> Result<(), Error> {
-    if job.mode == Mode::Merge {
+    if job.mode == ExistingKeysPolicy::Merge {
         job.require(target, Effect::Overwrite, approval)?;
     }
     target.timeout.bar = progress::of_keys("restoring", job.contents.keys).with_position(checkpoint.keys);

@@ -1,11 +1,11 @@
 //! Checks that each master has room for the result of a restore.
 
-use super::changes::Changes;
+use super::changes::RestoreChanges;
 use super::checkpoint::Checkpoint;
-use super::compression::{Candidates, Measurements};
+use super::compression::{CompressedSizesByMaster, DictionaryCandidates};
 use super::large::BUFFERED_BYTES_MAX;
 use super::target::{Master, Target};
-use super::{Job, Mode, compression, index_size};
+use super::{ExistingKeysPolicy, RestoreJob, compression, index_size};
 use crate::contents::SlotUsage;
 use client::Info;
 use common::print_error;
@@ -40,7 +40,7 @@ pub(super) struct MemoryAllowance {
     /// Streams larger than this are sent in parts.
     pub stream_bytes_max: u64,
     /// The measured compressed sizes. Empty if the keys fit without compression.
-    pub measurements: Measurements,
+    pub measurements: CompressedSizesByMaster,
 }
 
 impl MemoryAllowance {
@@ -62,14 +62,15 @@ pub(super) fn overshoot_bytes(limit: u64) -> u64 {
 
 pub(super) fn check(
     target: &mut Target,
-    job: &Job,
-    changes: &Changes,
+    job: &RestoreJob,
+    changes: &RestoreChanges,
     is_unchecked: bool,
 ) -> Result<MemoryAllowance, Error> {
     let indexes =
         if is_unchecked { Default::default() } else { index_size::measure(target, job, &changes.indexes)? };
-    let mut room = find_room(target, job, changes, &indexes, Measurements::default(), is_unchecked);
-    for candidates in [Candidates::Saved, Candidates::SavedAndTrained] {
+    let mut room =
+        find_room(target, job, changes, &indexes, CompressedSizesByMaster::default(), is_unchecked);
+    for candidates in [DictionaryCandidates::Saved, DictionaryCandidates::SavedAndTrained] {
         if matches!(room, Err(Error::Usage(_)))
             && let Some(measurements) = compression::measure(target, job, candidates)?
         {
@@ -84,10 +85,10 @@ pub(super) fn check(
 /// Fails with [`Error::Usage`] if a master lacks memory. `indexes` has the sizes of the search indexes by slot.
 fn find_room(
     target: &mut Target,
-    job: &Job,
-    changes: &Changes,
+    job: &RestoreJob,
+    changes: &RestoreChanges,
     indexes: &BTreeMap<u16, u64>,
-    measurements: Measurements,
+    measurements: CompressedSizesByMaster,
     is_unchecked: bool,
 ) -> Result<MemoryAllowance, Error> {
     let has_checkpoint = Checkpoint::in_key(target)?.is_some();
@@ -118,7 +119,7 @@ fn find_room(
         let (freed, margin) = match job.mode {
             _ if job.empties(master) || !keeps_keys && lost_keys > 0 => (all, BUFFER_BYTES),
             // A merge that runs out of memory has deleted no key, so its estimate need not err on the safe side.
-            Mode::Merge => (freed_bytes(master, changes), BUFFER_BYTES / 4),
+            ExistingKeysPolicy::Merge => (freed_bytes(master, changes), BUFFER_BYTES / 4),
             _ => (freed_bytes(master, changes).min(all), BUFFER_BYTES),
         };
         let free = limit.saturating_add(freed).saturating_sub(used);
@@ -190,7 +191,7 @@ pub fn usable_bytes(info: &Info) -> u64 {
 }
 
 /// Returns the memory of the keys that are deleted or overwritten, with their share of the indexes and expiry times.
-fn freed_bytes(master: &Master, changes: &Changes) -> u64 {
+fn freed_bytes(master: &Master, changes: &RestoreChanges) -> u64 {
     let (lost, number) =
         (changes.census.of(master.slots.numbers()), |name| master.info.number(name).unwrap_or(0));
     let share =

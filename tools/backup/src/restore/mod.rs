@@ -23,12 +23,12 @@ mod target;
 
 use crate::archive::Archive;
 use crate::args::Restore;
-use crate::contents::Contents;
+use crate::contents::ArchiveContents;
 use crate::deployment::Deployment;
 use crate::lease::Stage;
 use crate::manifest::hex;
 use crate::series;
-use changes::Changes;
+use changes::RestoreChanges;
 use checkpoint::Checkpoint;
 use client::RestoreState;
 use common::approval::{AffectedData, Approval, Effect, Loss, LossPermit, Plan};
@@ -52,23 +52,23 @@ const CHECKPOINT_AGE_MS_MAX: i64 = 600_000;
 
 /// How the target's existing keys are handled.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Mode {
+enum ExistingKeysPolicy {
     Refuse = 0,
     Replace = 1,
     Merge = 2,
 }
 
 /// The files of a restore, and the keys that it takes from them.
-struct Job {
+struct RestoreJob {
     archive: Archive,
     selection: Selection,
-    contents: Contents,
+    contents: ArchiveContents,
     scope: Scope,
-    mode: Mode,
+    mode: ExistingKeysPolicy,
     map: Option<DatabaseMap>,
 }
 
-impl Job {
+impl RestoreJob {
     /// Returns an ID that is equal for two invocations if one can resume the other.
     fn id(&self) -> String {
         let mut hash =
@@ -93,17 +93,19 @@ impl Job {
     /// client writes made since. `--replace` never resumes, because no client keys may remain.
     fn continues(&self, checkpoint: &Checkpoint) -> bool {
         let is_recent = self.selection.now_ms.saturating_sub(checkpoint.unix_ms) < CHECKPOINT_AGE_MS_MAX;
-        checkpoint.job == self.id() && self.mode != Mode::Replace && (is_recent || self.mode == Mode::Refuse)
+        checkpoint.job == self.id()
+            && self.mode != ExistingKeysPolicy::Replace
+            && (is_recent || self.mode == ExistingKeysPolicy::Refuse)
     }
 
     /// Whether all of the target's keys are deleted.
     fn replaces_all(&self) -> bool {
-        self.mode == Mode::Replace && self.scope.has_all_keys()
+        self.mode == ExistingKeysPolicy::Replace && self.scope.has_all_keys()
     }
 
     /// Whether all of this master's keys are deleted.
     fn empties(&self, master: &Master) -> bool {
-        self.mode == Mode::Replace
+        self.mode == ExistingKeysPolicy::Replace
             && self.scope.pattern.is_none()
             && master.slots.without(&self.scope.slots).is_empty()
             && master.info.databases().all(|(db, _)| self.scope.has_db(db))
@@ -115,7 +117,7 @@ impl Job {
     }
 
     fn replaces_documents(&self) -> bool {
-        self.mode == Mode::Replace && self.has_all_documents()
+        self.mode == ExistingKeysPolicy::Replace && self.has_all_documents()
     }
 
     /// Fails unless the plan has declared this effect on the keys of the scope.
@@ -175,7 +177,7 @@ fn open(args: &Restore) -> Result<Archive, Error> {
 }
 
 /// Verifies the files, and finds the part of the target that they are for.
-fn prepare(args: &Restore) -> Result<(Target, Job), Error> {
+fn prepare(args: &Restore) -> Result<(Target, RestoreJob), Error> {
     let db = database(args)?;
     let archive = open(args)?;
     print_line!("{}", archive.description());
@@ -190,9 +192,9 @@ fn prepare(args: &Restore) -> Result<(Target, Job), Error> {
         print_line!("Database {from} is restored into database {to}.");
     }
     let mode = match (args.replace, args.merge) {
-        (true, _) => Mode::Replace,
-        (_, true) => Mode::Merge,
-        _ => Mode::Refuse,
+        (true, _) => ExistingKeysPolicy::Replace,
+        (_, true) => ExistingKeysPolicy::Merge,
+        _ => ExistingKeysPolicy::Refuse,
     };
     // Check this first, because verification can take a long time.
     if Checkpoint::read(&mut target)?.is_empty() {
@@ -200,10 +202,10 @@ fn prepare(args: &Restore) -> Result<(Target, Job), Error> {
     }
     let pattern = args.pattern.as_ref().map(|pattern| pattern.as_bytes().to_vec());
     let selection = Selection { db, slots, pattern, now_ms: target.now_ms() };
-    let contents = Contents::verify(&archive, &selection)?;
+    let contents = ArchiveContents::verify(&archive, &selection)?;
     contents.notes.iter().for_each(|note| print_line!("{note}"));
     let written = match mode {
-        Mode::Refuse | Mode::Merge if contents.keys > 0 => {
+        ExistingKeysPolicy::Refuse | ExistingKeysPolicy::Merge if contents.keys > 0 => {
             Slot::all().filter(|slot| contents.slots[slot.index()].keys > 0).collect()
         }
         _ => archive.slots().and(&selection.slots),
@@ -211,7 +213,7 @@ fn prepare(args: &Restore) -> Result<(Target, Job), Error> {
     target.reconnect()?;
     target.claim(written, args.consent.dry_run)?;
     let scope = Scope::new(&archive, &contents, &selection, args, &target);
-    Ok((target, Job { archive, selection, contents, scope, mode, map: args.map_db }))
+    Ok((target, RestoreJob { archive, selection, contents, scope, mode, map: args.map_db }))
 }
 
 pub fn run(args: &Restore) -> Result<(), Error> {
@@ -226,7 +228,7 @@ pub fn run(args: &Restore) -> Result<(), Error> {
         checks::no_keys(&target, job.selection.db, job.mode, !earlier.is_empty())?;
     }
     checks::can_hold(&mut target, &job)?;
-    let changes = Changes::find(&mut target, &job)?;
+    let changes = RestoreChanges::find(&mut target, &job)?;
     target.retry(checks::accepts_writes)?;
     let room = memory::check(&mut target, &job, &changes, args.no_memory_check)?;
     let Some(approval) = changes.plan(&target, &job).approve(&changes.permit(&job), args.consent)? else {
@@ -285,8 +287,8 @@ fn abandon(args: &Restore) -> Result<(), Error> {
 /// An approved restore.
 struct RestoreRun {
     target: Target,
-    job: Job,
-    changes: Changes,
+    job: RestoreJob,
+    changes: RestoreChanges,
     approval: Approval,
     checkpoint: Checkpoint,
 }
@@ -338,7 +340,7 @@ impl RestoreRun {
             // A checkpoint that lists no masters is never resumed.
             (checkpoint.masters, checkpoint.done, checkpoint.keys) = Default::default();
             checkpoint.write(target)?;
-            if job.mode == Mode::Replace {
+            if job.mode == ExistingKeysPolicy::Replace {
                 target.retry(|target| {
                     clear::run(target, job, checkpoint, !changes.indexes.forbid_flush, approval)
                 })?;

@@ -9,7 +9,7 @@ use survey::Error;
 
 /// A node's original `maxmemory`, from an older release's checkpoint.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Limit {
+pub(super) struct OriginalMaxmemory {
     node: String,
     bytes: u64,
     is_percentage: bool,
@@ -17,7 +17,7 @@ pub(super) struct Limit {
 
 /// Restores the original limits. Clients can forge a checkpoint, so this changes only target nodes that have exactly
 /// the raised value.
-pub(super) fn set_back(target: &Target, limits: &[Limit]) -> Result<(), Error> {
+pub(super) fn set_back(target: &Target, limits: &[OriginalMaxmemory]) -> Result<(), Error> {
     let replicas = target.masters.iter().flat_map(|master| online_replicas(&master.info));
     for node in replicas.chain(target.masters.iter().map(|master| master.address().clone())) {
         let Some(limit) = limits.iter().find(|limit| limit.node == node.to_string()) else { continue };

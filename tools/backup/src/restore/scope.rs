@@ -3,7 +3,7 @@
 use super::target::Target;
 use crate::archive::Archive;
 use crate::args::Restore;
-use crate::contents::Contents;
+use crate::contents::ArchiveContents;
 use crate::manifest::hex;
 use client::topology::SlotRange;
 use common::approval::Keys;
@@ -32,7 +32,7 @@ pub(super) struct Scope {
 impl Scope {
     pub(super) fn new(
         archive: &Archive,
-        contents: &Contents,
+        contents: &ArchiveContents,
         selection: &Selection,
         args: &Restore,
         target: &Target,

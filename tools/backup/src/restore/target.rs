@@ -3,7 +3,9 @@
 
 use super::checkpoint::Checkpoint;
 use super::memory::MemoryAllowance;
-use crate::deployment::{Deployment, Kind, Layout, check_is_master, check_no_open_slot, online_replicas};
+use crate::deployment::{
+    Deployment, Kind, ShardLayout, check_is_master, check_no_open_slot, online_replicas,
+};
 use crate::timeout::{RetryDeadline, unix_ms};
 use client::topology::SlotRange;
 use client::{Address, Auth, Client, ClientError, Info, Value, field};
@@ -273,7 +275,7 @@ impl Target {
     }
 
     fn connect_beside(&mut self) -> Result<(), Error> {
-        let Layout { shards, view } = self.deployment.layout()?;
+        let ShardLayout { shards, view } = self.deployment.layout()?;
         self.masters = in_parallel(&shards, |shard| {
             let mut master = Master::connect(&shard.master, &shard.slots, self.deployment.auth())?;
             master.claim(&self.slots, self.run.as_deref(), &self.room).map(|()| master)

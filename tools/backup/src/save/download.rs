@@ -27,15 +27,15 @@ const TICK: Duration = Duration::from_millis(20);
 const BYTES_PER_UPDATE: u64 = 64 << 10;
 
 /// State shared by all downloads in one attempt.
-pub(super) struct Transfers<'t> {
+pub(super) struct DownloadContext<'t> {
     directory: &'t Directory,
     bar: ProgressBar,
     has_failed: AtomicBool,
 }
 
-impl<'t> Transfers<'t> {
-    pub(super) fn new(directory: &'t Directory, bar: ProgressBar) -> Transfers<'t> {
-        Transfers { directory, bar, has_failed: AtomicBool::new(false) }
+impl<'t> DownloadContext<'t> {
+    pub(super) fn new(directory: &'t Directory, bar: ProgressBar) -> DownloadContext<'t> {
+        DownloadContext { directory, bar, has_failed: AtomicBool::new(false) }
     }
 
     pub(super) fn expect(&self, source: &Source) {
@@ -76,14 +76,14 @@ pub(super) struct Download<'d> {
 struct Link<'l> {
     source: Source,
     node: Address,
-    transfers: &'l Transfers<'l>,
+    transfers: &'l DownloadContext<'l>,
 }
 
 impl<'d> Download<'d> {
     /// Sends PSYNC, and waits until the node reports the snapshot's replication offset.
     pub(super) fn begin(
         source: Source,
-        transfers: &'d Transfers<'d>,
+        transfers: &'d DownloadContext<'d>,
         deadline: Option<Deadline>,
     ) -> Result<Self, Error> {
         let mut link = Link { node: source.address().clone(), source, transfers };

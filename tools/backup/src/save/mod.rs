@@ -9,7 +9,7 @@ mod scan;
 mod source;
 
 use crate::args::Backup;
-use crate::deployment::{Deployment, Kind, Layout, Shard, with_short_timeout};
+use crate::deployment::{Deployment, Kind, Shard, ShardLayout, with_short_timeout};
 use crate::manifest::{self, Manifest, ManifestFile};
 use crate::storage::{Location, NewFile};
 use crate::timeout::{self, RetryDeadline};
@@ -18,7 +18,7 @@ use common::parallel::in_parallel;
 use common::progress::{self, counted};
 use common::{print_error, print_line};
 use directory::Directory;
-use download::{Download, Transfers};
+use download::{Download, DownloadContext};
 use operations::cluster::require_one_node;
 use owners::SlotOwnership;
 use protocol::slot_set::SlotSet;
@@ -199,7 +199,7 @@ impl Saver<'_> {
         }
         let (layout, owners) = self.survey().map_err(Failure::Early)?;
         let shards = &layout.shards;
-        let transfers = Transfers::new(&self.directory, progress::of_keys("saving", 0));
+        let transfers = DownloadContext::new(&self.directory, progress::of_keys("saving", 0));
         if self.args.one_by_one {
             let save = |(number, shard)| {
                 let source = self.choice.source(shard, false)?;
@@ -229,7 +229,7 @@ impl Saver<'_> {
         }
     }
 
-    fn survey(&mut self) -> Result<(Layout, SlotOwnership), Error> {
+    fn survey(&mut self) -> Result<(ShardLayout, SlotOwnership), Error> {
         if self.args.only_node {
             return Ok((owners::of_one_node(&self.deployment)?, SlotOwnership::default()));
         }
@@ -241,7 +241,7 @@ impl Saver<'_> {
 
     fn save(
         &self,
-        transfers: &Transfers<'_>,
+        transfers: &DownloadContext<'_>,
         number: usize,
         shard: &Shard,
         source: Source,
@@ -253,7 +253,7 @@ impl Saver<'_> {
 
     fn save_one_moment(
         &self,
-        transfers: &Transfers<'_>,
+        transfers: &DownloadContext<'_>,
         shards: &[Shard],
         sources: Vec<Source>,
         owners: &SlotOwnership,

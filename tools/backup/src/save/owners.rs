@@ -2,7 +2,7 @@
 
 use super::source::can_pause;
 use crate::deployment::{
-    ALL_SLOTS, Deployment, Kind, Layout, Shard, check_is_master, check_no_open_slot, with_short_timeout,
+    ALL_SLOTS, Deployment, Kind, Shard, ShardLayout, check_is_master, check_no_open_slot, with_short_timeout,
 };
 use client::topology::{Direction, SlotRange, View};
 use client::{Address, Auth, Client};
@@ -35,7 +35,7 @@ struct MasterState {
 impl SlotOwnership {
     pub(crate) fn check(
         deployment: &Deployment,
-        layout: &Layout,
+        layout: &ShardLayout,
         wants_pause: bool,
     ) -> Result<SlotOwnership, Error> {
         if deployment.kind == Kind::Server {
@@ -108,7 +108,7 @@ fn disagrees(address: &Address) -> Error {
 }
 
 /// Returns the seed as the only shard. In a cluster, it has the slots of its master, and those that it imports key by key.
-pub(crate) fn of_one_node(deployment: &Deployment) -> Result<Layout, Error> {
+pub(crate) fn of_one_node(deployment: &Deployment) -> Result<ShardLayout, Error> {
     let master = deployment.seed.clone();
     let mut slots = vec![ALL_SLOTS];
     if deployment.kind == Kind::Cluster {
@@ -120,5 +120,5 @@ pub(crate) fn of_one_node(deployment: &Deployment) -> Result<Layout, Error> {
             owned.chain(imported.map(|open| open.slot)).collect::<std::collections::BTreeSet<_>>(),
         );
     }
-    Ok(Layout { shards: vec![Shard { master, slots }], view: None })
+    Ok(ShardLayout { shards: vec![Shard { master, slots }], view: None })
 }

@@ -4,7 +4,7 @@ use super::directory::Directory;
 use super::owners::{self, SlotOwnership};
 use super::{Failure, SavedBackup};
 use crate::args::Backup;
-use crate::deployment::{Deployment, Layout, with_short_timeout};
+use crate::deployment::{Deployment, ShardLayout, with_short_timeout};
 use crate::manifest::{ManifestFile, hex};
 use crate::scanning::{AbortFlag, Node, check_layout, in_few_threads};
 use crate::storage::NewFile;
@@ -30,7 +30,7 @@ struct Source<'s> {
     libraries: Vec<Vec<u8>>,
 }
 
-fn layout(deployment: &mut Deployment, args: &Backup) -> Result<Layout, Error> {
+fn layout(deployment: &mut Deployment, args: &Backup) -> Result<ShardLayout, Error> {
     if args.only_node { owners::of_one_node(deployment) } else { deployment.layout() }
 }
 

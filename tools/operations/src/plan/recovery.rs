@@ -75,7 +75,7 @@ impl Link {
 
 /// What a replica knows about the in-sync set of its shard.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct KnownSet {
+pub struct InSyncSetView {
     /// Whether the replica is in the set and has not lost data in a restart.
     pub is_member: bool,
     /// The IDs of the replicas in the set.
@@ -91,13 +91,13 @@ pub struct Candidate {
     pub offset: u64,
     pub link: Link,
     /// `None` if the shard is asynchronous.
-    pub set: Option<KnownSet>,
+    pub set: Option<InSyncSetView>,
     lineage: Lineage,
     may_fail_over: bool,
 }
 
 impl Candidate {
-    pub fn of(node: &Node, info: &Info, set: Option<KnownSet>) -> Candidate {
+    pub fn of(node: &Node, info: &Info, set: Option<InSyncSetView>) -> Candidate {
         let offset = info.replica_offset().unwrap_or(0);
         let earlier = info.number("second_repl_offset");
         let earlier = earlier.map(|next| Term::new(info.text("master_replid2"), next.saturating_sub(1)));
@@ -178,7 +178,7 @@ mod tests {
 
     fn with_set(candidate: Candidate, is_member: bool, ids: &[&str]) -> Candidate {
         let ids = ids.iter().map(|&id| id.to_owned()).collect();
-        Candidate { set: Some(KnownSet { is_member, ids }), ..candidate }
+        Candidate { set: Some(InSyncSetView { is_member, ids }), ..candidate }
     }
 
     /// The result must not depend on the order.

@@ -6,7 +6,7 @@
 mod stream;
 
 use crate::digest;
-use crate::monitor::{Monitor, is_enabled};
+use crate::monitor::{InfoMonitor, is_enabled};
 use crate::replies::unexpected;
 use client::{Client, ClientError, Info, Value};
 use keyspace::object::TypedValue;
@@ -116,7 +116,7 @@ fn number(reply: &Value) -> Result<u64> {
 
 pub(crate) struct PieceReader<'r> {
     pub client: &'r mut Client,
-    pub monitor: &'r mut Monitor,
+    pub monitor: &'r mut InfoMonitor,
     pub key: &'r [u8],
     /// The key's memory usage. If the node does not report it, this is 0 until the value has been read once.
     /// If [`PieceReader::read`] fails, this is the best estimate of the size of the DUMP payload.

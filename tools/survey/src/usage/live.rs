@@ -1,6 +1,6 @@
 //! Measures one node of each shard, and says how exact the result is.
 
-use super::reader::{Rate, Reader};
+use super::reader::{Reader, SamplingRate};
 use super::report::{Compression, MemoryAccounting, Report};
 use super::tally::UsageAccumulator;
 use crate::error::Error;
@@ -148,12 +148,12 @@ fn choose_nodes(overview: &Overview) -> (Vec<&Node>, Vec<String>) {
     (nodes, errors)
 }
 
-fn rate_for(nodes: &[&Node], samples: Option<u64>) -> Rate {
+fn rate_for(nodes: &[&Node], samples: Option<u64>) -> SamplingRate {
     let per_sample = |metric: fn(&Node) -> Option<u64>| {
         let sum = nodes.iter().filter_map(|node| metric(node)).fold(0, u64::saturating_add);
         samples.and_then(|samples| sum.checked_div(samples)).unwrap_or(1).max(1)
     };
-    Rate {
+    SamplingRate {
         one_in: per_sample(|node| node.metrics.keys),
         certain_bytes: per_sample(|node| node.metrics.memory_bytes),
     }

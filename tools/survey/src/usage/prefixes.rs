@@ -5,7 +5,7 @@
 
 use super::names::Segment;
 use super::report::Prefix;
-use super::sums::{Breakdown, Sums};
+use super::sums::{Breakdown, WeightedTotals};
 use client::printable;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -38,7 +38,12 @@ struct Node {
 }
 
 impl Tree {
-    pub(super) fn add(&mut self, name: impl Iterator<Item = Segment>, type_number: u64, sums: &Sums) {
+    pub(super) fn add(
+        &mut self,
+        name: impl Iterator<Item = Segment>,
+        type_number: u64,
+        sums: &WeightedTotals,
+    ) {
         let mut node = &mut self.root;
         node.by_type.add(type_number, sums);
         for segment in name {

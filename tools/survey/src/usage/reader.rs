@@ -17,14 +17,14 @@ const DATABASE_SAMPLES_MIN: u64 = 1000;
 
 /// The sampling rate.
 #[derive(Clone, Copy)]
-pub(super) struct Rate {
+pub(super) struct SamplingRate {
     pub one_in: u64,
-    /// With [`Method::Usage`], every key of at least this size is sampled.
+    /// With [`SamplingMethod::Usage`], every key of at least this size is sampled.
     pub certain_bytes: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Method {
+enum SamplingMethod {
     /// The node visits all keys, and samples them according to their size.
     Usage,
     /// Takes the first keys that SCAN returns. This sample is unbiased only if all keys are in one hash table, rather
@@ -37,7 +37,7 @@ enum Method {
 /// The pass through one database.
 struct DatabaseScan {
     database: u64,
-    method: Method,
+    method: SamplingMethod,
     one_in: u64,
     cursor: String,
     /// How many more names are wanted. 0 at the end of a scan.
@@ -54,8 +54,8 @@ pub(super) struct Reader {
     pub info: Info,
     /// Every key of at least this size has been sampled. `None` if there is no such guarantee.
     pub certain_bytes: Option<u64>,
-    rate: Rate,
-    method: Method,
+    rate: SamplingRate,
+    method: SamplingMethod,
     /// The databases still to be sampled, with their key counts.
     databases: std::vec::IntoIter<(u64, u64)>,
     pass: Option<DatabaseScan>,
@@ -65,13 +65,13 @@ impl Reader {
     pub(super) fn open(
         address: &Address,
         auth: &Auth,
-        rate: Rate,
+        rate: SamplingRate,
         database: Option<u64>,
     ) -> Result<Reader, ClientError> {
         let mut client = Client::connect(address, auth)?;
         let info = client.info().map_err(|error| error.cause)?;
         let method = method_for(&mut client, &info)?;
-        if method != Method::Usage && info.is_in_cluster() && !info.is_master() {
+        if method != SamplingMethod::Usage && info.is_in_cluster() && !info.is_master() {
             client.call(&["READONLY"])?;
         }
         let databases = info.databases().filter(|(db, _)| database.is_none_or(|only| only == *db));
@@ -94,13 +94,15 @@ impl Reader {
         }
         match pass.method {
             _ if pass.wanted == 0 => {}
-            Method::Usage => {
+            SamplingMethod::Usage => {
                 let [one_in, bytes, count] = [pass.one_in, self.rate.certain_bytes, VISITED_PER_ROUND]
                     .map(|number| number.to_string());
                 connection.queue(&["SCAN", &pass.cursor, "USAGE", &one_in, &bytes, "COUNT", &count]);
             }
-            Method::Scan => connection.queue(&["SCAN", &pass.cursor, "COUNT", &NAMES_PER_ROUND.to_string()]),
-            Method::Random => {
+            SamplingMethod::Scan => {
+                connection.queue(&["SCAN", &pass.cursor, "COUNT", &NAMES_PER_ROUND.to_string()])
+            }
+            SamplingMethod::Random => {
                 (0..pass.wanted.min(NAMES_PER_ROUND)).for_each(|_| connection.queue(&["RANDOMKEY"]))
             }
         }
@@ -119,9 +121,11 @@ impl Reader {
             }
             let one_in = self.rate.one_in.min(keys / DATABASE_SAMPLES_MIN).max(1);
             let (method, wanted, certain_bytes) = match (self.method, one_in) {
-                (Method::Usage, 1) => (Method::Usage, u64::MAX, Some(0)),
-                (Method::Usage, _) => (Method::Usage, u64::MAX, Some(self.rate.certain_bytes)),
-                (_, 1) => (Method::Scan, u64::MAX, Some(0)),
+                (SamplingMethod::Usage, 1) => (SamplingMethod::Usage, u64::MAX, Some(0)),
+                (SamplingMethod::Usage, _) => {
+                    (SamplingMethod::Usage, u64::MAX, Some(self.rate.certain_bytes))
+                }
+                (_, 1) => (SamplingMethod::Scan, u64::MAX, Some(0)),
                 (method, _) => (method, keys / one_in, None),
             };
             self.certain_bytes = self.certain_bytes.zip(certain_bytes).map(|(old, new)| old.max(new));
@@ -143,7 +147,7 @@ impl Reader {
         let covered = pass.names.len() as u64 * pass.one_in;
         pass.receive_details(client, info.number("used_memory").unwrap_or(u64::MAX), &blank, tally)?;
         let items = pass.receive_items(client)?;
-        if pass.method == Method::Usage {
+        if pass.method == SamplingMethod::Usage {
             items.iter().for_each(|item| add_usage(item, &blank, tally));
             return Ok(VISITED_PER_ROUND);
         }
@@ -201,7 +205,7 @@ impl DatabaseScan {
             let reply = client.connection().reply()?;
             reply.error().map_or(Ok(reply), |text| Err(ClientError::Reply(text)))
         };
-        if self.method == Method::Random || self.wanted == 0 {
+        if self.method == SamplingMethod::Random || self.wanted == 0 {
             let count = self.wanted.min(NAMES_PER_ROUND);
             self.wanted -= count;
             return (0..count).map(|_| reply()).collect();
@@ -232,19 +236,19 @@ fn add_usage(item: &Value, blank: &Key<'_>, tally: &mut UsageAccumulator) {
     tally.add(&Key { name, type_name, bytes, has_expiry, weight, ..*blank });
 }
 
-fn method_for(client: &mut Client, info: &Info) -> Result<Method, ClientError> {
+fn method_for(client: &mut Client, info: &Info) -> Result<SamplingMethod, ClientError> {
     if info.is_balas() {
         return match client.call(&["SCAN", "0", "USAGE", "1", "1"]) {
             // Older releases lack this option. They store keys by slot even outside a cluster, so plain SCAN would be
             // biased.
-            Err(error) if error.code() == "ERR" => Ok(Method::Random),
+            Err(error) if error.code() == "ERR" => Ok(SamplingMethod::Random),
             Err(error) if !is_hidden(&error) => Err(error),
-            _ => Ok(Method::Usage),
+            _ => Ok(SamplingMethod::Usage),
         };
     }
     let version = ["valkey_version", "redis_version"].map(|name| info.text(name)).concat();
     let is_old = ["5.", "6.", "7.0.", "7.2."].iter().any(|old| version.starts_with(old));
-    Ok(if is_old || !info.is_in_cluster() { Method::Scan } else { Method::Random })
+    Ok(if is_old || !info.is_in_cluster() { SamplingMethod::Scan } else { SamplingMethod::Random })
 }
 
 /// Whether access was denied to a key or database, rather than to a command. Both use the code NOPERM.

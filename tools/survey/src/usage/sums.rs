@@ -19,7 +19,7 @@ pub struct Key<'k> {
 }
 
 #[derive(Clone, Copy, Default)]
-pub(super) struct Sums {
+pub(super) struct WeightedTotals {
     pub bytes: f64,
     variance: f64,
     keys: f64,
@@ -27,18 +27,18 @@ pub(super) struct Sums {
     keys_without_expiry: f64,
 }
 
-impl Sums {
-    pub(super) fn of(key: &Key<'_>) -> Sums {
+impl WeightedTotals {
+    pub(super) fn of(key: &Key<'_>) -> WeightedTotals {
         let keys = key.weight;
         let bytes = key.weight * key.bytes as f64;
         // This is an upper bound, whether or not a key can be drawn twice.
         let variance = if keys > 1.0 { bytes * bytes } else { 0.0 };
         let (bytes_without_expiry, keys_without_expiry) =
             if key.has_expiry { (0.0, 0.0) } else { (bytes, keys) };
-        Sums { bytes, variance, keys, bytes_without_expiry, keys_without_expiry }
+        WeightedTotals { bytes, variance, keys, bytes_without_expiry, keys_without_expiry }
     }
 
-    fn add(&mut self, other: &Sums) {
+    fn add(&mut self, other: &WeightedTotals) {
         self.bytes += other.bytes;
         self.variance += other.variance;
         self.keys += other.keys;
@@ -60,10 +60,10 @@ impl Sums {
 
 /// Totals per type or database, sorted by type or database number.
 #[derive(Clone, Default)]
-pub(super) struct Breakdown(Vec<(u64, Sums)>);
+pub(super) struct Breakdown(Vec<(u64, WeightedTotals)>);
 
 impl Breakdown {
-    pub(super) fn add(&mut self, number: u64, sums: &Sums) {
+    pub(super) fn add(&mut self, number: u64, sums: &WeightedTotals) {
         match self.0.binary_search_by_key(&number, |(number, _)| *number) {
             Ok(at) => self.0[at].1.add(sums),
             Err(at) => {
@@ -77,8 +77,8 @@ impl Breakdown {
         other.0.iter().for_each(|(number, sums)| self.add(*number, sums));
     }
 
-    pub(super) fn total(&self) -> Sums {
-        let mut total = Sums::default();
+    pub(super) fn total(&self) -> WeightedTotals {
+        let mut total = WeightedTotals::default();
         self.0.iter().for_each(|(_, sums)| total.add(sums));
         total
     }

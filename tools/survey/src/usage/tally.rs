@@ -4,7 +4,7 @@ use super::compression::StringSample;
 use super::names::segments;
 use super::prefixes::Tree;
 use super::report::{LargeKey, Report};
-use super::sums::{Breakdown, Key, Sums};
+use super::sums::{Breakdown, Key, WeightedTotals};
 use client::printable;
 
 const LARGEST_KEYS: usize = 50;
@@ -41,7 +41,7 @@ impl UsageAccumulator {
                 self.type_names.len() - 1
             });
         let name = &key.name[..key.name.len().min(NAME_BYTES_MAX)];
-        let sums = Sums::of(key);
+        let sums = WeightedTotals::of(key);
         self.tree.add(segments(name, &self.separators), type_number as u64, &sums);
         self.by_database.add(key.database, &sums);
         self.measured_keys += 1;

@@ -7,13 +7,13 @@ use std::fmt::{Display, Write};
 
 /// Builds the text of an INFO reply.
 #[derive(Default)]
-pub(super) struct Text {
+pub(super) struct InfoWriter {
     text: String,
     /// The separator to write before the next metric, while a group is being written on a single line.
     separator: Option<&'static str>,
 }
 
-impl Text {
+impl InfoWriter {
     pub(super) fn title(&mut self, title: &str) {
         if !self.text.is_empty() {
             self.text.push_str("\r\n");
@@ -80,7 +80,7 @@ impl Text {
     }
 }
 
-impl View for Text {
+impl View for InfoWriter {
     fn wants(&self, metric: &Metric) -> bool {
         metric.role.info != InfoExposure::Absent
     }

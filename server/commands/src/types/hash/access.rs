@@ -1,7 +1,7 @@
 //! HSETEX, HGETEX and HGETDEL, which write or read fields, and change their expiry or remove them in the same step.
 
 use super::reply_field;
-use super::syntax::{Access, AccessArgs, INVALID_COUNT, only_fields};
+use super::syntax::{FieldCommand, FieldCommandArgs, INVALID_COUNT, only_fields};
 use crate::common::expiry::Expiry;
 use crate::common::prelude::*;
 use crate::types::timed::{is_past, log_persist, log_times, publish_expired};
@@ -9,7 +9,7 @@ use keyspace::types::hash::HashValue;
 use protocol::{ArgVec, Argv};
 use store::ChangedFields;
 
-impl AccessArgs<'_> {
+impl FieldCommandArgs<'_> {
     /// Whether the conditions of HSETEX hold. The hash is empty if it has just been created.
     fn allow(&self, hash: &HashValue) -> bool {
         let all_are = |present| self.fields.pairs().all(|(name, _)| hash.contains(name) == present);
@@ -20,7 +20,7 @@ impl AccessArgs<'_> {
 
 fn hsetex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
-    let parsed = AccessArgs::parse(cx, key, args, Access::Set)?;
+    let parsed = FieldCommandArgs::parse(cx, key, args, FieldCommand::Set)?;
     let expiry = parsed.expiry;
     let pairs = parsed.fields.pairs();
     let limits = &cx.settings.limits;
@@ -119,7 +119,7 @@ fn reply_and_change<'f>(
 
 fn hgetex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
-    let AccessArgs { expiry, fields, .. } = AccessArgs::parse(cx, key, args, Access::Get)?;
+    let FieldCommandArgs { expiry, fields, .. } = FieldCommandArgs::parse(cx, key, args, FieldCommand::Get)?;
     if cx.settings.identity == Identity::Valkey {
         // Valkey counts a hit or a miss.
         cx.keys.is_found(key);

@@ -138,30 +138,30 @@ impl<'a> ExpireArgs<'a> {
 
 /// HSETEX or HGETEX.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Access {
+pub(crate) enum FieldCommand {
     Set,
     Get,
 }
 
-impl Access {
+impl FieldCommand {
     /// Returns the number of arguments per field.
     fn width(self) -> usize {
-        if self == Access::Set { 2 } else { 1 }
+        if self == FieldCommand::Set { 2 } else { 1 }
     }
 
     /// Returns what happens to the expiry of the fields without an option.
     fn usual_expiry(self) -> Expiry {
-        if self == Access::Set { Expiry::Remove } else { Expiry::Keep }
+        if self == FieldCommand::Set { Expiry::Remove } else { Expiry::Keep }
     }
 
-    /// Returns the option for the opposite of [`Access::usual_expiry`].
+    /// Returns the option for the opposite of [`FieldCommand::usual_expiry`].
     fn opposite(self) -> &'static str {
-        if self == Access::Set { "KEEPTTL" } else { "PERSIST" }
+        if self == FieldCommand::Set { "KEEPTTL" } else { "PERSIST" }
     }
 }
 
 /// The arguments of HSETEX or HGETEX, after the key.
-pub(crate) struct AccessArgs<'a> {
+pub(crate) struct FieldCommandArgs<'a> {
     /// True for XX, false for NX.
     pub key_must_exist: Option<bool>,
     /// True for FXX, false for FNX.
@@ -177,27 +177,27 @@ fn existence_of_fields(word: &[u8], earlier: Option<bool>) -> Option<bool> {
     existence(rest, earlier)
 }
 
-impl<'a> AccessArgs<'a> {
+impl<'a> FieldCommandArgs<'a> {
     pub(crate) fn parse(
         cx: &mut Cx<'_>,
         key: &[u8],
         args: &Args<'a>,
-        access: Access,
+        access: FieldCommand,
     ) -> Result<Self, ReplyError> {
         match Self::parse_as_redis(cx, args.clone(), access) {
             Ok(parsed) => Ok(parsed),
             Err(_) if follows_valkey(cx) => Self::parse_as_valkey(cx, key, args, access),
-            Err(error) if access == Access::Get => Err(unless_wrong_type(cx, key, error)),
+            Err(error) if access == FieldCommand::Get => Err(unless_wrong_type(cx, key, error)),
             Err(error) => Err(error),
         }
     }
 
-    fn parse_as_redis(cx: &Cx<'_>, mut args: Args<'a>, access: Access) -> Result<Self, ReplyError> {
+    fn parse_as_redis(cx: &Cx<'_>, mut args: Args<'a>, access: FieldCommand) -> Result<Self, ReplyError> {
         let mut key_must_exist = None;
         let mut fields_must_exist = None;
         let mut expiry = None;
         let mut fields = None;
-        let sets = access == Access::Set;
+        let sets = access == FieldCommand::Set;
         while let Some(word) = args.next_opt() {
             let unit = ExpiryUnit::of(word);
             if word.eq_ignore_ascii_case(b"FIELDS") {
@@ -229,20 +229,20 @@ impl<'a> AccessArgs<'a> {
         }
         let fields = fields.ok_or(ReplyError::fixed("ERR missing FIELDS argument"))?;
         let expiry = expiry.unwrap_or(access.usual_expiry());
-        Ok(AccessArgs { key_must_exist, fields_must_exist, expiry, fields })
+        Ok(FieldCommandArgs { key_must_exist, fields_must_exist, expiry, fields })
     }
 
     fn parse_as_valkey(
         cx: &mut Cx<'_>,
         key: &[u8],
         args: &Args<'a>,
-        access: Access,
+        access: FieldCommand,
     ) -> Result<Self, ReplyError> {
         let (mut options, mut rest) = split_at_fields(args)?;
         let mut key_must_exist = None;
         let mut fields_must_exist = None;
         let mut option = ExpiryOption::Missing;
-        let sets = access == Access::Set;
+        let sets = access == FieldCommand::Set;
         while let Some(word) = options.next_opt() {
             if sets && let Some(must_exist) = existence_of_fields(word, fields_must_exist) {
                 fields_must_exist = Some(must_exist);
@@ -263,7 +263,7 @@ impl<'a> AccessArgs<'a> {
                 Err(error) => return Err(unless_wrong_type(cx, key, error)),
             },
         };
-        Ok(AccessArgs { key_must_exist, fields_must_exist, expiry, fields })
+        Ok(FieldCommandArgs { key_must_exist, fields_must_exist, expiry, fields })
     }
 }
 
@@ -272,7 +272,11 @@ pub(crate) fn only_one_of(options: &str) -> ReplyError {
 }
 
 /// Reads `numfields` and the fields as Redis does. Options can follow.
-fn counted_fields<'a>(cx: &Cx<'_>, args: &mut Args<'a>, access: Access) -> Result<Argv<'a>, ReplyError> {
+fn counted_fields<'a>(
+    cx: &Cx<'_>,
+    args: &mut Args<'a>,
+    access: FieldCommand,
+) -> Result<Argv<'a>, ReplyError> {
     if args.is_empty() {
         return Err(ReplyError::arity(cx.name()));
     }

@@ -12,7 +12,7 @@ use protocol::{Reply, Resp};
 const NO_OBJECT: ReplyError = ReplyError::of_state("ERR Path does not exist or not an object");
 
 /// The errors that a command returns in each case. `None` means a null reply.
-struct Errors {
+struct ErrorReplies {
     /// The key is missing. Index 0 is for a legacy path, and index 1 for a `$` path.
     no_key: [Option<ReplyError>; 2],
     /// A legacy path has no match. If this is `None`, an invalid path also gets a null reply.
@@ -26,7 +26,7 @@ fn inspect(
     cx: &mut Cx<'_>,
     key: &[u8],
     path: Option<&[u8]>,
-    errors: Errors,
+    errors: ErrorReplies,
     write_reply: impl Fn(&mut Reply<'_>, View<'_>) -> Option<()>,
 ) -> HandlerResult {
     let path = path.unwrap_or(ROOT);
@@ -65,7 +65,7 @@ fn measure(
     cx: &mut Cx<'_>,
     key: &[u8],
     path: Option<&[u8]>,
-    errors: Errors,
+    errors: ErrorReplies,
     number: impl Fn(View<'_>) -> Option<i64>,
 ) -> HandlerResult {
     inspect(cx, key, path, errors, |reply, value| number(value).map(|number| reply.integer(number)))
@@ -84,7 +84,7 @@ pub(super) fn type_name(value: View<'_>) -> &'static str {
 }
 
 fn type_of(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let errors = Errors { no_key: [None, None], no_match: None, other_type: None };
+    let errors = ErrorReplies { no_key: [None, None], no_match: None, other_type: None };
     let start = cx.reply.out.len();
     inspect(cx, args.key()?, args.next_opt(), errors, |reply, value| {
         reply.text(type_name(value));
@@ -97,7 +97,7 @@ fn type_of(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn resp(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let errors = Errors { no_key: [None, None], no_match: Some(NO_PATH), other_type: None };
+    let errors = ErrorReplies { no_key: [None, None], no_match: Some(NO_PATH), other_type: None };
     inspect(cx, args.key()?, args.next_opt(), errors, |reply, value| {
         values::bracketed(reply, value);
         Some(())
@@ -105,8 +105,11 @@ fn resp(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn strlen(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let errors =
-        Errors { no_key: [None, Some(NO_KEY)], no_match: Some(NO_PATH), other_type: Some(EXPECTED_STRING) };
+    let errors = ErrorReplies {
+        no_key: [None, Some(NO_KEY)],
+        no_match: Some(NO_PATH),
+        other_type: Some(EXPECTED_STRING),
+    };
     measure(cx, args.key()?, args.next_opt(), errors, |value| match value {
         View::String(text) => Some(text.len() as i64),
         _ => None,
@@ -114,18 +117,19 @@ fn strlen(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn arrlen(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let errors = Errors { no_key: [None, Some(NO_KEY)], no_match: Some(NO_PATH), other_type: Some(NO_ARRAY) };
+    let errors =
+        ErrorReplies { no_key: [None, Some(NO_KEY)], no_match: Some(NO_PATH), other_type: Some(NO_ARRAY) };
     measure(cx, args.key()?, args.next_opt(), errors, |value| Some(value.as_array()?.len() as i64))
 }
 
 fn objlen(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let other_type = Some(ReplyError::of_state("WRONGTYPE wrong type of path value - expected object"));
-    let errors = Errors { no_key: [None, Some(NO_OBJECT)], no_match: None, other_type };
+    let errors = ErrorReplies { no_key: [None, Some(NO_OBJECT)], no_match: None, other_type };
     measure(cx, args.key()?, args.next_opt(), errors, |value| Some(value.as_object()?.len() as i64))
 }
 
 fn objkeys(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let errors = Errors { no_key: [None, Some(NO_KEY)], no_match: None, other_type: Some(NO_OBJECT) };
+    let errors = ErrorReplies { no_key: [None, Some(NO_KEY)], no_match: None, other_type: Some(NO_OBJECT) };
     let names = |reply: &mut Reply<'_>, object: Object<'_>| {
         reply.array(object.len());
         object.iter().for_each(|(name, _)| reply.bulk(name));
@@ -144,7 +148,7 @@ fn arrindex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     let wanted = operand(wanted)?;
     let other_type = Some(ReplyError::of_state("WRONGTYPE wrong type of path value - expected array"));
-    let errors = Errors { no_key: [Some(NO_PATH), Some(NO_PATH)], no_match: Some(NO_PATH), other_type };
+    let errors = ErrorReplies { no_key: [Some(NO_PATH), Some(NO_PATH)], no_match: Some(NO_PATH), other_type };
     measure(cx, key, Some(path), errors, |value| Some(position(value.as_array()?, wanted.view(), start, end)))
 }
 
@@ -171,7 +175,7 @@ fn debug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.next_opt().ok_or_else(|| ReplyError::arity("json.debug"))?;
     let path = args.next_opt();
     if cx.keys.exists(key) {
-        let errors = Errors { no_key: [None, None], no_match: Some(NO_PATH), other_type: None };
+        let errors = ErrorReplies { no_key: [None, None], no_match: Some(NO_PATH), other_type: None };
         return measure(cx, key, path, errors, |value| Some(value.memory_bytes() as i64));
     }
     if path.is_none_or(Path::is_legacy_text) {

@@ -30,9 +30,9 @@ impl ReplyFormat {
 
 pub(super) const NEEDS_RESP3: ReplyError = ReplyError::fixed("ERR FORMAT argument is not supported on RESP2");
 
-struct Text<'r, 'b>(&'r mut Reply<'b>);
+struct ReplyOutput<'r, 'b>(&'r mut Reply<'b>);
 
-impl Output for Text<'_, '_> {
+impl Output for ReplyOutput<'_, '_> {
     #[inline]
     fn room_for(&mut self, bytes: usize) -> Option<&mut Vec<u8>> {
         self.0.room_for(bytes)
@@ -42,7 +42,7 @@ impl Output for Text<'_, '_> {
 /// Replies with JSON text as a bulk string.
 pub(super) fn text(reply: &mut Reply<'_>, selection: &Selection<'_>, format: &Format<'_>) {
     let start = reply.out.len();
-    format.write(selection, &mut Text(reply));
+    format.write(selection, &mut ReplyOutput(reply));
     let len = reply.out.len() - start;
     reply.insert_at(start, |reply| reply.bulk_head(len));
     reply.raw(b"\r\n");

@@ -1,7 +1,7 @@
 //! `balas check-aof` and `redis-check-aof`.
 
 use super::headroom::Headroom;
-use super::{EXIT_FAILURE, EXIT_OK, Failure, load_data, prepare, view_of_aof};
+use super::{CheckFailure, EXIT_FAILURE, EXIT_OK, load_data, prepare, view_of_aof};
 use crate::process::cli::{self, CliAction};
 use crate::process::config_file::ConfigPurpose;
 use command_table::Mode;
@@ -41,10 +41,10 @@ pub fn check_aof(args: &[String], is_balas: bool) -> io::Result<i32> {
 }
 
 /// Whether the load would also fail with the server's own settings and memory.
-fn fails_everywhere(failure: &Failure) -> bool {
+fn fails_everywhere(failure: &CheckFailure) -> bool {
     match failure {
-        Failure::Start(_) | Failure::TooLarge(_) => false,
-        Failure::Load(error) => !error.is_check_only() && !error.may_depend_on_settings(),
+        CheckFailure::Start(_) | CheckFailure::TooLarge(_) => false,
+        CheckFailure::Load(error) => !error.is_check_only() && !error.may_depend_on_settings(),
     }
 }
 
@@ -54,7 +54,7 @@ fn give_up(shortage: Headroom) -> ! {
 }
 
 /// Loads the manifest or single-file AOF at `path`, using a server configured for that path.
-fn load(path: &Path) -> Result<(), Failure> {
+fn load(path: &Path) -> Result<(), CheckFailure> {
     let text = |part: Option<&std::ffi::OsStr>| part.map(|part| text_of(part.as_encoded_bytes()));
     let name = text(path.file_name()).unwrap_or_default();
     let dir = persistence::storage::parent_dir(path).canonicalize()?;
@@ -79,7 +79,7 @@ fn load(path: &Path) -> Result<(), Failure> {
     let start = match cli::parse_for(ConfigPurpose::Check, directives.as_flattened(), Mode::Server) {
         Ok(CliAction::Serve(start)) => start,
         Ok(_) => unreachable!("the arguments are directives"),
-        Err(error) => return Err(Failure::Start(error.to_string())),
+        Err(error) => return Err(CheckFailure::Start(error.to_string())),
     };
     let server = prepare(*start)?.into_server()?;
     let view = if is_manifest && aof_name == name {
