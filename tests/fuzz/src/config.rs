@@ -6,7 +6,7 @@ use command_table::Mode;
 use config::text_file::{self, Syntax};
 use config::{Settings, Values, rewritten, text_of};
 use protocol::request::split_quoted;
-use server::process::config_file::LoadSummary;
+use server::process::config_file::ParsedConfig;
 use std::sync::LazyLock;
 use tempfile::NamedTempFile;
 
@@ -36,13 +36,13 @@ fn includes_files(text: &[u8]) -> bool {
 }
 
 fn directives(text: &str) {
-    let mut loaded = LoadSummary::new(Mode::Server);
+    let mut loaded = ParsedConfig::new(Mode::Server);
     if loaded.read_text(text, "input").is_err() {
         return;
     }
     drop(Settings::from_values(&loaded.values));
     let written = rewritten(text, &loaded.values, &[]);
-    let mut again = LoadSummary::new(Mode::Server);
+    let mut again = ParsedConfig::new(Mode::Server);
     again.read_text(&written, "rewritten").unwrap_or_else(|error| panic!("{error}\n{written:?}"));
 }
 
