@@ -297,6 +297,22 @@ fn a_changing_value_is_read_whole_only_if_its_payload_fits() {
 }
 
 #[test]
+fn a_run_of_large_elements_among_many_small_ones_is_read_in_small_pieces() {
+    let server = source(Kind::Stock);
+    eval(
+        &server,
+        "for n = 1, 3000 do redis.call('RPUSH', 'list', ('x'):rep(n > 300 and n < 350 and 10000 or 300)) end",
+    );
+    run(&server, &["CONFIG SET maxmemory 1"]);
+    let service = Service::start(&server, |words, server| {
+        let reply = server.call(words);
+        assert!(encode(&reply).len() < 200_000, "{words:?}");
+        reply
+    });
+    assert_output(scan_backup(&service), 0, "Saved 1 key");
+}
+
+#[test]
 fn expired_keys_that_are_still_counted_are_not_missing() {
     for kind in [Kind::Balas, Kind::Stock, Kind::Valkey9].into_iter().filter(|kind| kind.is_installed()) {
         let server = Server::start(kind, &["enable-debug-command yes"]);

@@ -26,6 +26,8 @@ use std::fmt;
 const PASSES_MAX: usize = 3;
 /// No command returns the sizes of the next elements. This limits the reply if they are much larger than expected.
 const PIECE_ELEMENTS_MAX: u64 = 128;
+/// The limit while the unread rest is large enough to hide a run of much larger elements.
+const REDUCED_ELEMENTS_MAX: u64 = 16;
 /// The limit while the size of the unread rest shows that much larger elements will follow.
 const CAUTIOUS_ELEMENTS_MAX: u64 = 4;
 /// The most memory that a hash table or skip list needs for an element, apart from its content.
@@ -82,7 +84,14 @@ impl PieceSizer {
         let recent = self.last_bytes / self.last_elements.max(1);
         let unread = self.unread_bytes / self.unread_elements.max(1);
         let expects_larger = unread > 2 * recent && self.unread_bytes > limit_bytes;
-        let max_count = if expects_larger { CAUTIOUS_ELEMENTS_MAX } else { PIECE_ELEMENTS_MAX };
+        let unexplained_bytes = self.unread_bytes.saturating_sub(recent.saturating_mul(self.unread_elements));
+        let max_count = if expects_larger {
+            CAUTIOUS_ELEMENTS_MAX
+        } else if unexplained_bytes > limit_bytes {
+            REDUCED_ELEMENTS_MAX
+        } else {
+            PIECE_ELEMENTS_MAX
+        };
         (limit_bytes / recent.max(unread).max(1)).min(2 * self.last_elements).clamp(1, max_count)
     }
 
