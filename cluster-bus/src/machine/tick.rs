@@ -25,6 +25,7 @@ impl Machine {
             self.check_node(cx, idx);
             self.keep_idle_link(cx, idx);
         }
+        self.watch_master_load(cx);
         self.advance_votes(cx);
         self.leave_shared_shard(cx);
         self.tick_in_sync(cx);

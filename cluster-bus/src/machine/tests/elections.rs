@@ -392,18 +392,34 @@ fn a_master_that_shuts_down_is_replaced_just_before_the_timeout() {
     assert!(cluster.machines[3].is_master());
 }
 
-#[test]
-fn a_master_that_loads_after_a_shutdown_is_replaced_only_a_timeout_after_the_load_fails() {
-    let mut cluster = with_stopped_master();
-    cluster.tick(10);
+/// Node 0 starts, and exits after it has loaded for this many ticks.
+fn fail_to_load(cluster: &mut Cluster, ticks: usize) {
     let conf = cluster.machines[0].nodes_conf();
     cluster.call(0, |m, cx| *m = Machine::restore(cx, m.config.clone(), &conf));
     cluster.machines[0].replication.is_starting = true;
     cluster.absent.clear();
-    cluster.tick(300);
+    cluster.tick(ticks);
     cluster.remove(0, |link| Event::LinkClosed { link });
+}
+
+#[test]
+fn a_master_that_loads_after_a_shutdown_is_replaced_only_a_timeout_after_the_load_fails() {
+    let mut cluster = with_stopped_master();
+    cluster.tick(10);
+    fail_to_load(&mut cluster, 300);
     cluster.tick(143);
     assert!(!cluster.machines[3].is_master());
     cluster.tick(30);
+    assert!(cluster.machines[3].is_master());
+}
+
+#[test]
+fn a_master_in_a_restart_loop_is_replaced() {
+    let mut cluster = with_stopped_master();
+    for _ in 0..4 {
+        fail_to_load(&mut cluster, 50);
+        assert!(!cluster.machines[3].is_master());
+        cluster.tick(5);
+    }
     assert!(cluster.machines[3].is_master());
 }
