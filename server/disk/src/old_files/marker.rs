@@ -34,7 +34,7 @@ impl Disk {
         let settings = self.config.settings_shared();
         let revert = self.change_sets(begin_revert).map_err(LoadError::OldFiles)?;
         let result = if take_marker(&settings.dir) {
-            require_data_files(&settings).and_then(|()| load(true)).inspect_err(|_| {
+            load_marked(&settings, || load(true)).inspect_err(|_| {
                 log::warning(&format!(
                     "The restore has failed, and {BACKUP_MARK} was removed. To try again, create it again."
                 ));
@@ -49,6 +49,22 @@ impl Disk {
         }
         result
     }
+}
+
+/// Calls `load`. If it rejects a dump, deletes the AOF that was created from it, which the next start would load instead.
+fn load_marked<T>(settings: &Settings, load: impl FnOnce() -> Result<T, LoadError>) -> Result<T, LoadError> {
+    require_data_files(settings)?;
+    let dump = Path::new(&settings.dbfilename);
+    let had_aof = data_files(settings, &settings.dir)?.iter().any(|name| name != dump);
+    let result = load();
+    if result.is_err() && settings.appendonly && !had_aof {
+        for name in data_files(settings, &settings.dir)?.iter().filter(|name| *name != dump) {
+            fs::remove_file(settings.dir.join(name))?;
+        }
+        // An old AOF directory that is moved back must not end up inside this one. It stays if other servers have files in it.
+        let _ = fs::remove_dir(settings.dir.join(&settings.appenddirname));
+    }
+    result
 }
 
 /// Fails if `dir` has no file for a restore. Loading would create an empty AOF, which would hide a dump that is added later.
