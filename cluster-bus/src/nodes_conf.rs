@@ -4,7 +4,7 @@
 //! <id> <ip>:<port>@<bus-port>[,<hostname>][,<aux>=<value>…] <flags> <master|-> <ping-sent> <pong-recv>
 //!      <config-epoch> <connected|disconnected> [<slot>|<first>-<last>|[<slot>->-<id>]|[<slot>-<-<id>]]…
 //! vars currentEpoch <n> lastVoteEpoch <n> [openVote <id>]… [inSyncSet <set>]… [pledge <pledge>]… [leavingMember <id>]…
-//!      [allKnowReelection 1] [transfer <migration>]… [discardedSlots <first>-<last>,…]
+//!      [allKnowReelection 1] [transfer <migration>]… [discardedSlots <first>-<last>,…] [masterImport <slot>:<id>]…
 //! ```
 //!
 //! Redis 7.2 added the aux fields. This module reads both formats, and writes the 7.2 format. Redis 7.0 treats the aux
@@ -48,6 +48,8 @@ pub struct NodesConf {
     /// The atomic migrations of this node's shard, and the slots whose keys were deleted after earlier ones.
     pub transfers: Vec<Transfer>,
     pub discarded_slots: SlotSet,
+    /// The slots that this replica's master is importing key by key, each with its source.
+    pub master_imports: Vec<(Slot, NodeId)>,
     /// The file contains the line `vars`, which Redis always writes last. If it is missing, the file is damaged or was
     /// edited, and this node may have forgotten a vote.
     pub saw_vars: bool,
@@ -196,6 +198,11 @@ impl NodesConf {
             } else if pair[0].eq_ignore_ascii_case("discardedSlots") {
                 self.discarded_slots =
                     SlotSet::parse(pair[1], ',').ok_or(ConfProblem::Value("discardedSlots"))?;
+            } else if pair[0].eq_ignore_ascii_case("masterImport") {
+                let import = pair[1].split_once(':').and_then(|(slot, source)| {
+                    Slot::new(slot.parse().ok()?).zip(NodeId::parse(source.as_bytes()))
+                });
+                self.master_imports.push(import.ok_or(ConfProblem::Value("masterImport"))?);
             }
         }
         Ok(())
@@ -229,6 +236,9 @@ impl NodesConf {
         if !self.discarded_slots.is_empty() {
             let _ = write!(text, " discardedSlots {}", self.discarded_slots.text(","));
         }
+        text.extend(
+            self.master_imports.iter().map(|(slot, source)| format!(" masterImport {slot}:{source}")),
+        );
         text.push('\n');
         text
     }

@@ -136,6 +136,7 @@ impl Machine {
         if self.me().master != Some(sender) || !self.nodes[sender].abilities.is_balas {
             return;
         }
+        let imports = self.master_imports();
         let before = std::mem::take(&mut self.master_open_slots);
         for extension in extensions {
             if let Extension::OpenSlots { direction, node, slots } = extension {
@@ -143,6 +144,20 @@ impl Machine {
             }
         }
         self.todo.routing |= self.config.shows_open_slots_of_master && before != self.master_open_slots;
+        self.todo.save |= imports != self.master_imports();
+    }
+
+    /// Returns the imports of this replica's master. They are saved in nodes.conf, because a replica that is promoted after a
+    /// restart would otherwise delete the imported keys as [stale](super::foreign_keys).
+    pub(super) fn master_imports(&self) -> Vec<(Slot, NodeId)> {
+        let imports =
+            self.master_open_slots.iter().filter(|(_, (direction, _))| *direction == Direction::Importing);
+        imports.map(|(slot, (_, source))| (*slot, *source)).collect()
+    }
+
+    pub(super) fn restore_master_imports(&mut self, imports: &[(Slot, NodeId)]) {
+        self.master_open_slots
+            .extend(imports.iter().map(|(slot, source)| (*slot, (Direction::Importing, *source))));
     }
 
     /// Applies a CLUSTER SETSLOT from the replication stream. Valkey replicates the command before applying it, so this
@@ -153,6 +168,7 @@ impl Machine {
         }
         let start = cx.out.len();
         self.master_open_slots.remove(&slot);
+        self.todo.save = true;
         let open = |direction, id| NodeId::parse(id).map(|id| (slot, (direction, id)));
         match change {
             SlotChange::Migrating(id) => self.master_open_slots.extend(open(Direction::Migrating, id)),

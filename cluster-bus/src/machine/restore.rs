@@ -59,6 +59,7 @@ impl Machine {
         machine.restore_obligations(cx, conf);
         machine.restore_sets(cx, conf);
         machine.transfers.discarded.clone_from(&conf.discarded_slots);
+        machine.restore_master_imports(&conf.master_imports);
         machine.restore_successions(&conf.transfers);
         machine.restore_transfers(cx, &conf.transfers);
         machine.state.was_restored = true;
@@ -222,6 +223,7 @@ impl Machine {
             all_know_reelection: !self.in_sync.sets.is_empty() && self.all_know_reelection(),
             transfers: self.transfers().cloned().collect(),
             discarded_slots: self.transfers.discarded.clone(),
+            master_imports: self.master_imports(),
             saw_vars: true,
         }
     }

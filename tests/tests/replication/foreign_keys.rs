@@ -56,3 +56,36 @@ fn a_promoted_replica_deletes_stale_keys_but_continues_an_import_that_it_had_mis
     assert_eq!(shard.second.ask_line("CLUSTER COUNTKEYSINSLOT 7365"), "1");
     assert_eq!(kept_keys(&shard.second, SAVES), ["a", "b", "c"]);
 }
+
+#[test]
+fn a_restarted_replica_continues_an_import_that_the_source_does_not_report() {
+    let mut shard = Shard::in_cluster(NO_TIMEOUT_MS, SAVES);
+    shard.first.ok(&["CLUSTER", "SETSLOT", "7365", "IMPORTING", &shard.others[0].id()]);
+    wait_until("the replica has saved the import", SOON, || {
+        fs::read_to_string(shard.second.dir.join("nodes.conf"))
+            .is_ok_and(|text| text.contains("masterImport"))
+    });
+    shard.second.kill();
+    shard.first.kill();
+    insert_dump(&shard.second, &["a", "b", "c"]);
+    shard.second.restart();
+    shard.second.ok(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    wait_until("the stale key is deleted", SOON, || shard.second.ask_line("DBSIZE") == "2");
+    assert!(shard.second.ask_line("CLUSTER NODES").contains("[7365-<-"));
+    assert_eq!(shard.second.ask_line("CLUSTER COUNTKEYSINSLOT 7365"), "1");
+}
+
+#[test]
+fn a_shard_keeps_its_keys_if_the_restore_of_another_shards_dump_is_abandoned() {
+    let mut shard = Shard::in_cluster(NO_TIMEOUT_MS, "appendonly yes");
+    let node = &mut shard.first;
+    node.terminate();
+    fs::remove_dir_all(node.dir.join("appendonlydir")).unwrap();
+    insert_dump(node, &["a"]);
+    fs::write(node.dir.join("this-backup-is-right"), "").unwrap();
+    assert_refuses_to_start(node, "appendonly yes", "all loaded keys belong to other shards");
+    assert!(!node.dir.join("appendonlydir").exists());
+    fs::remove_file(node.dir.join("dump.rdb")).unwrap();
+    node.restart();
+    shard.assert_keys(&["{b}old"]);
+}
