@@ -21,7 +21,9 @@ mod old_files;
 pub use aof::{Aof, RewriteStatus, Seal, SyncMark, aof_names};
 pub use dialect::warn_if_ambiguous;
 pub use error::LoadError;
-pub use old_files::{BACKUP_MARK, FileRetention, Preserved, marked_old_files, require_data_files};
+pub use old_files::{
+    BACKUP_MARK, FileRetention, Preserved, marked_old_files, require_data_files, take_marker,
+};
 pub use saves::has_data;
 pub use snapshot::{
     DatasetLoader, Encoding, RdbMetadata, Recipient, SlotSnapshots, SnapshotFormat, SnapshotPurpose,

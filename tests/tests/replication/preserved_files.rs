@@ -98,6 +98,16 @@ fn the_marker_needs_data_and_applies_to_one_start() {
 }
 
 #[test]
+fn the_marker_does_not_outlive_a_start_that_fails_before_loading() {
+    let mut node = Server::start(Kind::Balas, &[SAVES]);
+    node.ok(&["SET", "key", "1"]);
+    node.terminate();
+    fs::write(node.dir.join(MARKER), "").unwrap();
+    assert_refuses_to_start(&mut node, "aclfile missing.acl", "missing.acl");
+    assert!(!node.dir.join(MARKER).exists());
+}
+
+#[test]
 fn a_revert_refuses_settings_that_would_leave_out_a_file() {
     let mut node = node_with_marked_set(&[SAVES, "appendonly yes"]);
     for (directive, advice) in [

@@ -30,14 +30,17 @@ impl Disk {
     /// Applies the restore marker, if there is one, and calls `load`, passing whether a marker was found. If `load`
     /// fails after a revert, the previous data files are put back.
     ///
+    /// `had_marker` is the result of [`take_marker`] at startup.
+    ///
     /// Requires: no file is loaded yet.
     pub fn load_with_marker<T>(
         &self,
+        had_marker: bool,
         load: impl FnOnce(bool) -> Result<T, LoadError>,
     ) -> Result<T, LoadError> {
         let settings = self.config.settings_shared();
         let revert = self.change_sets(begin_revert).map_err(LoadError::OldFiles)?;
-        let result = if take_marker(&settings.dir) {
+        let result = if revert.is_some() && take_marker(&settings.dir) || had_marker {
             load_marked(&settings, || load(true)).inspect_err(|_| {
                 log::warning(&format!(
                     "The restore has failed, and {BACKUP_MARK} was removed. To try again, create it again."
@@ -164,7 +167,7 @@ fn remove_data_files(settings: &Settings) -> io::Result<()> {
 
 /// Removes [`BACKUP_MARK`], and returns whether it was there. A marker that cannot be removed is ignored, because it
 /// would apply at every restart and undo the writes of any newer master.
-fn take_marker(dir: &Path) -> bool {
+pub fn take_marker(dir: &Path) -> bool {
     let marker = dir.join(BACKUP_MARK);
     if !marker.exists() {
         return false;

@@ -14,10 +14,10 @@ use store::StartupFiles;
 use threads::SoleAccess;
 
 /// Loads the dataset. Meanwhile, clients get the error LOADING.
-pub fn load(server: &Arc<Server>) -> Result<(), LoadError> {
+pub fn load(server: &Arc<Server>, had_marker: bool) -> Result<(), LoadError> {
     let settings = server.settings();
     let sole = server.data.loading().begin_alone(server.gate.enter_exclusive().proof());
-    let (files, is_marked) = server.disk.load_with_marker(|is_marked| {
+    let (files, is_marked) = server.disk.load_with_marker(had_marker, |is_marked| {
         if settings.appendonly {
             make_aof_dir(&settings)?;
         }
