@@ -108,7 +108,9 @@ fn a_random_dataset_needs_the_predicted_memory_everywhere() {
     wait_for_field(&replica, "master_link_status", "up");
     assert_within(5, "after a full sync", counted_bytes(&replica), original);
     drop(replica);
-    server.restart_with(&[ON, &limit]);
+    server.terminate();
+    server.launch_with(&[ON, &limit]);
+    wait_for_field(&server, "loading", "0");
     assert_within(5, "after a restart", counted_bytes(&server), original);
     // The target reviews the restored keys, and may find a better dictionary.
     let after_restore = counted_bytes(&restored(&file, &[&limit]));
