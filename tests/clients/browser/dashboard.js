@@ -134,7 +134,8 @@ async function refusedWritesLeadToTheirNode() {
   await status(`Writes are rejected on ${at(nodes[2])}: maxmemory is reached`);
   assert.equal(await page.locator(".node .address").first().textContent(), at(nodes[2]));
   assert.deepEqual(await page.locator(".node:not(.has-none) .address").allTextContents(), [at(nodes[2])]);
-  await page.locator("#status").getByRole("link", { name: at(nodes[2]) }).click();
+  // The periodic comparison of settings may have added warnings that name the same node.
+  await page.locator("#status li", { hasText: "Writes are rejected" }).getByRole("link", { name: at(nodes[2]) }).click();
   await page.locator(".facts div", { hasText: "maxmemory1 B" }).waitFor();
   await page.getByRole("figure", { name: "Share of maxmemory" }).getByRole("img", { name: /between/ }).waitFor();
   await onThird("CONFIG", "SET", "maxmemory", "0");
