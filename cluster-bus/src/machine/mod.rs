@@ -1,5 +1,5 @@
 //! The state machine of one node on the cluster bus. It does no IO: the caller passes [`Event`]s and carries out the
-//! returned [`Action`]s.
+//! resulting [`Action`]s.
 //!
 //! ```text
 //!   sockets ──Packet, LinkUp…──▶ ┌─────────┐ ──Send, Connect, Close──▶ sockets
@@ -148,7 +148,7 @@ pub struct Machine {
     todo: DeferredTasks,
 }
 
-/// Tasks for the end of the current call, so that each is done only once.
+/// Tasks for the end of the current call, so that repeated requests for a task are merged.
 #[derive(Clone, Copy, Default)]
 struct DeferredTasks {
     failover: bool,

@@ -83,7 +83,7 @@ impl Replication {
         self.data.log().end() > self.in_sync.asked_offset.load(Relaxed)
     }
 
-    /// Requests the acknowledgements that replies wait for. Returns whether the log has grown.
+    /// Appends a GETACK to the log if replies are waiting for writes logged since the last one. Returns whether it did.
     ///
     /// Requires: the role cannot change.
     pub fn request_commit(&self) -> bool {

@@ -303,7 +303,7 @@ impl Debugger {
     }
 }
 
-/// Removes a command from the input and returns its words; `None` if it is incomplete.
+/// Returns the words of the first command, and clears the whole input. Returns `None` if the command is incomplete.
 fn split_command(input: &mut Vec<u8>) -> Result<Option<Vec<Vec<u8>>>, ()> {
     let Some((count, mut at)) = header(input, 0, b'*', WORDS)? else { return Ok(None) };
     let mut words = Vec::with_capacity(count.min(16));

@@ -119,8 +119,8 @@ fn parse_masters(text: &str, from: &Endpoint) -> Option<Vec<ListedMaster>> {
         return None;
     }
     let listed = nodes.into_iter().map(|node| {
-        // For the replying node, prefer the address that we connected to. It does not know its own IP until it has met
-        // another node, and is unaware of port forwarding.
+        // For the replying node, use the address that we connected to, unless it reports another host. It does not know
+        // its own IP until it has met another node, and is unaware of port forwarding.
         let host = &node.address.host;
         let is_from = node.is("myself")
             && (host.is_empty() || matches!(from, Endpoint::Tcp(given) if given.host == *host));

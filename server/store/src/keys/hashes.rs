@@ -11,7 +11,7 @@ use keyspace::types::set::{LiveMembers, SetValue};
 use keyspace::{Entry, Ref, TimedMut};
 use protocol::ReplyError;
 
-/// The maximum number of expired fields that a lookup on a master removes. If there are more, it leaves them all.
+/// The maximum number of expired fields that a lookup on a master removes one by one.
 const FEW_FIELDS: usize = 32;
 
 /// A read-only view of a hash that hides expired fields.
