@@ -253,7 +253,7 @@ fn scale_to_double(mantissa: u128, sticky: bool, exponent: i32) -> f64 {
     // The position of the lowest bit of the result: 53 bits below the highest one, but not below that of
     // subnormal numbers.
     let top = 127 - mantissa.leading_zeros() as i32;
-    let lowest = (top - 52).max(-1074i32.saturating_sub(exponent));
+    let lowest = (top - 52).max((-1074i32).saturating_sub(exponent));
     if lowest <= 0 {
         return ldexp(mantissa as f64, exponent);
     }

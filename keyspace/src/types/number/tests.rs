@@ -71,6 +71,7 @@ fn doubles_are_parsed_as_strtod_does() {
         ("0x10", 16.0),
         ("-0X1.8p3", -12.0),
         ("0x1p-1074", 5e-324),
+        ("0x1.7ffffffffffffffp-1074", 5e-324),
         ("0x1.fffffffffffff8p0", 2.0),
         ("0x1.fffffffffffff7p0", 1.9999999999999998),
         ("inf", f64::INFINITY),
@@ -121,6 +122,7 @@ fn bounds_are_parsed_leniently() {
     ] {
         assert_eq!(parse_double_bound(text.as_bytes()), Some(value), "{text:?}");
     }
+    assert_eq!(parse_double_bound(b"0x1p1100"), Some(f64::INFINITY));
     for text in ["nan", "1 ", " ", "x"] {
         assert_eq!(parse_double_bound(text.as_bytes()), None, "{text:?}");
     }
