@@ -212,15 +212,16 @@ want_node() {
     export BALAS_NODE_MODULES=$folder/node_modules
 }
 
-need_cargo
-need_stock_servers
-want_peers
-want_tools
-need_python
-want_node
-want_cargo_deny
-want_deploy_tools
-want_site_tools
-want_linters
-step=tools
-want_conda_program actionlint=1.7.12
+# Installs everything that the build itself does not need.
+install_test_tools() {
+    want_peers
+    want_tools
+    need_python
+    want_node
+    want_cargo_deny
+    want_deploy_tools
+    want_site_tools
+    want_linters
+    step=tools
+    want_conda_program actionlint=1.7.12
+}

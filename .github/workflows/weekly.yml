@@ -23,6 +23,8 @@ jobs:
           - name: fuzzing
             command: .ci/in-container sh -c 'cargo install --locked cargo-fuzz && tests/fuzz/run'
             evidence: target/fuzz/failures
+          - name: simulation
+            command: .ci/in-container tests/simulation/run
           - name: packages
             command: .ci/in-container .ci/packages
           - name: macos-on-linux

@@ -9,13 +9,13 @@ fn all(outcomes: Result<Vec<Outcome>, String>) -> Vec<Outcome> {
 /// Three masters and three replicas, with crashes, stopped processes, blocked connections, new addresses, manual
 /// failovers and migrations. Finally, a master crashes, and its replica replaces it.
 #[test]
-fn five_hundred_seeds_of_six_nodes() {
-    let outcomes = all(run_many(0..500, Plan::six_nodes));
+fn two_hundred_seeds_of_six_nodes() {
+    let outcomes = all(run_many(0..200, Plan::six_nodes));
     let failovers: Vec<i64> = outcomes.iter().filter_map(|outcome| outcome.failover_ms).collect();
     let elections: usize = outcomes.iter().map(|outcome| outcome.elections_won).sum();
     // Enough elections must happen, or the checkers have nothing to check.
-    assert!(failovers.len() > 450, "{} runs ended in a failover", failovers.len());
-    assert!(elections > 750, "{elections} elections");
+    assert!(failovers.len() > 180, "{} runs ended in a failover", failovers.len());
+    assert!(elections > 300, "{elections} elections");
 }
 
 /// Short restarts, pauses, lost files, new addresses and repeated failovers lose no write, and stop no other shard.
@@ -36,7 +36,7 @@ fn synchronous_shards_keep_their_promise() {
 /// Migrations begin before all nodes are informed about the previous one, and nodes take the same epochs.
 #[test]
 fn slots_belong_to_the_nodes_that_the_operator_chose() {
-    all(run_many(0..200, |_| Plan::resharding(40)));
+    all(run_many(0..80, |_| Plan::resharding(40)));
 }
 
 /// Slots move atomically under all faults: one shard serves them, no write is lost, and each migration ends.

@@ -122,7 +122,7 @@ impl Plan {
     pub fn command(&self, seed: u64) -> String {
         let Plan { masters, replicas_per_master: replicas, moves, restarts, faults, by_meet, .. } = self;
         format!(
-            "cargo run -p balas-cluster-bus --example simulate -- --seed {seed} --masters {masters} \
+            "cargo run -p balas-cluster-bus --example simulate_cluster -- --seed {seed} --masters {masters} \
              --replicas {replicas} --moves {moves} --restarts {restarts} --faults {faults} \
              --by-meet {by_meet} --transfers {} --sync {} --verbose true",
             self.transfers, self.is_synchronous

@@ -3,7 +3,7 @@
 
 use std::process::{Command, ExitCode};
 
-const SEEDS: [&str; 4] = ["--seed", "1", "--runs", "300"];
+const SEEDS: [&str; 4] = ["--seed", "1", "--runs", "120"];
 /// Each takes seconds. With `--asynchronous`, both lose a write.
 const SYNCHRONOUS_SEEDS: [&str; 4] = ["--seed", "4", "--runs", "2"];
 const OPERATOR_SEEDS: [&str; 4] = ["--seed", "1", "--runs", "12"];

@@ -29,7 +29,7 @@ impl Plan {
     pub fn command(&self, seed: u64) -> String {
         let Plan { servers, sentinels, quorum, drills, faults, .. } = self;
         format!(
-            "cargo run -p balas-sentinel --example simulate -- --seed {seed} --servers {servers} \
+            "cargo run -p balas-sentinel --example simulate_sentinels -- --seed {seed} --servers {servers} \
              --sentinels {sentinels} --quorum {quorum} --drills {drills} --faults {faults} --verbose true"
         )
     }

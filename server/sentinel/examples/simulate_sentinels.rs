@@ -1,7 +1,7 @@
 //! Simulates Sentinels. The seed determines the run.
 //!
 //! ```text
-//! simulate [--seed N] [--runs N | --seconds N] [--servers N] [--sentinels N] [--quorum N] [--drills N] [--faults N]
+//! simulate_sentinels [--seed N] [--runs N | --seconds N] [--servers N] [--sentinels N] [--quorum N] [--drills N] [--faults N]
 //!          [--verbose true]
 //! ```
 

@@ -1,7 +1,7 @@
 //! Simulates clusters. The seed determines the run.
 //!
 //! ```text
-//! simulate [--seed N] [--runs N | --seconds N] [--masters N] [--replicas N] [--moves N] [--restarts N] [--faults N]
+//! simulate_cluster [--seed N] [--runs N | --seconds N] [--masters N] [--replicas N] [--moves N] [--restarts N] [--faults N]
 //!          [--transfers N] [--by-meet true|false] [--sync true|false] [--verbose true]
 //! ```
 //!
