@@ -597,6 +597,23 @@ fn a_failed_migrate_keeps_the_key() {
     assert_eq!(cluster.nodes[0].ask(&["GET", &key]), "2");
 }
 
+#[test]
+fn migrate_does_not_retry_after_a_timeout() {
+    for kind in balas_tests::server::both() {
+        let source = Server::start(kind, &[]);
+        let target = Server::start(kind, &[]);
+        let migrate = |timeout_ms| source.ask_line(&format!("MIGRATE 127.0.0.1 {} k 0 {timeout_ms} COPY", target.port));
+        source.ok(&["SET", "k", "v"]);
+        assert_eq!(migrate(60_000), "OK");
+        target.ok(&["CLIENT", "PAUSE", "600000", "WRITE"]);
+        let connections = || target.info_number("total_connections_received");
+        let first = connections();
+        let before = connections();
+        assert_eq!(migrate(100), "-IOERR error or timeout reading to target instance");
+        assert_eq!(connections() - before, before - first, "only INFO may have connected");
+    }
+}
+
 /// -2 drops all messages, -1 none, and other numbers those of a type.
 #[test]
 fn debug_drop_cluster_packet_filter_drops_received_messages() {

@@ -296,18 +296,39 @@ impl Replies<'_> {
     }
 }
 
-/// Sends the keys and reads the replies. A key that the target cannot read is sent again, in the next dialect. An error
-/// says whether the connection has failed while "writing" or "reading".
+/// A failure of the connection to the target.
+struct ConnectionError {
+    operation: &'static str,
+    kind: io::ErrorKind,
+}
+
+impl ConnectionError {
+    fn reading(error: io::Error) -> ConnectionError {
+        ConnectionError { operation: "reading", kind: error.kind() }
+    }
+
+    fn writing(error: io::Error) -> ConnectionError {
+        ConnectionError { operation: "writing", kind: error.kind() }
+    }
+}
+
+impl From<ConnectionError> for ReplyError {
+    fn from(error: ConnectionError) -> ReplyError {
+        ReplyError::new(format!("IOERR error or timeout {} to target instance", error.operation))
+    }
+}
+
+/// Sends the keys and reads the replies. A key that the target cannot read is sent again, in the next dialect.
 fn exchange<'a>(
     cx: &mut Cx<'_>,
     migration: &Migration<'a>,
     peer: &mut Peer<'_>,
     target: &mut Target,
     replies: &mut Replies<'a>,
-) -> Result<(), &'static str> {
+) -> Result<(), ConnectionError> {
     let is_ambiguous = |key: &&[u8]| cx.keys.held(key).is_some_and(|entry| depends_on_reader(&entry.value()));
     if target.reported.is_none() && migration.keys.iter().any(is_ambiguous) {
-        target.reported = migration.ask_dialect(peer).map_err(|_| "reading")?;
+        target.reported = migration.ask_dialect(peer).map_err(ConnectionError::reading)?;
     }
     let (mut out, mut preliminaries) = migration.preliminaries(target);
     let mut keys = migration.keys.clone();
@@ -315,16 +336,16 @@ fn exchange<'a>(
     loop {
         let restore = |key| migration.restore(cx, key, target, &mut out).map(|feature| (key, feature));
         let sent: Vec<_> = keys.drain(..).filter_map(restore).collect();
-        peer.send(&std::mem::take(&mut out)).map_err(|_| "writing")?;
+        peer.send(&std::mem::take(&mut out)).map_err(ConnectionError::writing)?;
         for _ in 0..std::mem::take(&mut preliminaries) {
-            if let Some(error) = peer.line().map_err(|_| "reading")?.strip_prefix('-') {
+            if let Some(error) = peer.line().map_err(ConnectionError::reading)?.strip_prefix('-') {
                 replies.refuse(error);
                 is_ready = false;
             }
         }
         let next = CANDIDATE_DIALECTS.into_iter().skip_while(|&guess| guess != target.dialect).nth(1);
         for (key, feature) in sent {
-            let line = peer.line().map_err(|_| "reading")?;
+            let line = peer.line().map_err(ConnectionError::reading)?;
             match line.strip_prefix('-') {
                 None => replies.moved.extend(is_ready.then_some(key)),
                 Some(error) if !is_about_payload(error) => replies.refuse(error),
@@ -364,11 +385,13 @@ fn migrate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let port = port.ok_or(ReplyError::NOT_INTEGER)?;
     let source = &cx.settings.bind_source_addr;
     let name = format!("{host}:{port} from {source}");
-    // The target may have closed a cached connection in the meantime. In this case, a new one is used.
-    if let Some(target) = CACHE.take(&name)
-        && let Ok(outcome) = transfer(cx, &migration, target, &name)
-    {
-        return outcome;
+    if let Some(target) = CACHE.take(&name) {
+        match transfer(cx, &migration, target, &name) {
+            // The target may have closed the idle connection, so retry on a new one. After a timeout, a retry would
+            // block clients twice as long, and the target might execute both attempts.
+            Err(error) if error.kind != io::ErrorKind::TimedOut => {}
+            outcome => return outcome?,
+        }
     }
     let route =
         Route { host: &host, port, is_encrypted: cx.settings.tls.cluster, timeout: migration.timeout };
@@ -379,32 +402,24 @@ fn migrate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             _ => "IOERR error or timeout connecting to the client",
         })
     })?;
-    transfer(
-        cx,
-        &migration,
-        (socket, Target { db: None, dialect: CANDIDATE_DIALECTS[0], reported: None }),
-        &name,
-    )
-    .unwrap_or_else(|direction| {
-        Err(ReplyError::new(format!("IOERR error or timeout {direction} to target instance")))
-    })
+    let target = Target { db: None, dialect: CANDIDATE_DIALECTS[0], reported: None };
+    transfer(cx, &migration, (socket, target), &name)?
 }
 
 /// Sends the keys and reads the replies. Deletes the keys that the target has accepted, unless COPY is given.
-/// The outer error means that the connection failed before any key was deleted. Its value is the operation that failed:
-/// "writing" or "reading".
+/// The outer error means that the connection failed before any key was deleted.
 fn transfer(
     cx: &mut Cx<'_>,
     migration: &Migration<'_>,
     (socket, mut target): (Socket, Target),
     name: &str,
-) -> Result<HandlerResult, &'static str> {
+) -> Result<HandlerResult, ConnectionError> {
     let mut peer = Peer::new(socket, &migration.timeout);
     let mut replies = Replies::default();
     let exchanged = exchange(cx, migration, &mut peer, &mut target, &mut replies);
     let Replies { moved, refusal } = replies;
     let connection_lost = match exchanged {
-        Err(direction) if moved.is_empty() => return Err(direction),
+        Err(error) if moved.is_empty() => return Err(error),
         exchanged => exchanged.is_err(),
     };
     if !migration.copy && !moved.is_empty() {
