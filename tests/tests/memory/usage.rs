@@ -164,3 +164,12 @@ fn a_string_that_grows_in_long_pieces_is_stored_once() {
     });
     wait_until("it takes its own size", SOON, || server.info_number("used_memory") < 60 << 20);
 }
+
+#[test]
+fn repeated_slot_ranges_are_rejected_without_expanding_them() {
+    let node = Server::start(Kind::Balas, &["cluster-enabled yes"]);
+    let before = peak_megabytes(&node);
+    let reply = node.ask_line(&format!("CLUSTER ADDSLOTSRANGE{}", " 0 16383".repeat(10_000)));
+    assert_eq!(reply, "-ERR Slot 0 specified multiple times");
+    assert!(peak_megabytes(&node) < before + 100);
+}

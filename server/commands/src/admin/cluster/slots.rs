@@ -5,7 +5,7 @@ use super::machine::{refused, reply_ok, require_cluster, settled_for_change, ste
 use crate::common::prelude::*;
 use cluster_bus::{CommandError, ReplicaKinds, SlotChange, SlotSet};
 use config::Identity;
-use protocol::{Argv, Slot};
+use protocol::{Argv, SLOT_COUNT, Slot};
 use session::Wait;
 
 /// Valkey's default for how long SETSLOT waits for replicas.
@@ -26,7 +26,10 @@ fn parse_slot_ranges(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<Vec<Slot>, Repl
                 "ERR start slot number {start} is greater than end slot number {end}"
             )));
         }
-        slots.extend((start.get()..=end.get()).filter_map(Slot::new));
+        // A longer list must contain a duplicate, which all callers reject. Stop there to bound the allocation.
+        if slots.len() <= SLOT_COUNT {
+            slots.extend((start.get()..=end.get()).filter_map(Slot::new));
+        }
     }
     Ok(slots)
 }
