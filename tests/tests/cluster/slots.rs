@@ -602,7 +602,8 @@ fn migrate_does_not_retry_after_a_timeout() {
     for kind in balas_tests::server::both() {
         let source = Server::start(kind, &[]);
         let target = Server::start(kind, &[]);
-        let migrate = |timeout_ms| source.ask_line(&format!("MIGRATE 127.0.0.1 {} k 0 {timeout_ms} COPY", target.port));
+        let migrate =
+            |timeout_ms| source.ask_line(&format!("MIGRATE 127.0.0.1 {} k 0 {timeout_ms} COPY", target.port));
         source.ok(&["SET", "k", "v"]);
         assert_eq!(migrate(60_000), "OK");
         target.ok(&["CLIENT", "PAUSE", "600000", "WRITE"]);
