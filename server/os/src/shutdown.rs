@@ -104,8 +104,9 @@ impl Shutdown {
         self.changed.notify_all();
     }
 
-    /// Waits until a shutdown is requested. Fails if [`Shutdown::fail`] was called.
-    pub fn wait(&self) -> io::Result<ShutdownOptions> {
+    /// Waits until a shutdown is requested. Returns `None` if a request was aborted before it could start, so that its
+    /// clients still need a reply. Fails if [`Shutdown::fail`] was called.
+    pub fn wait(&self) -> io::Result<Option<ShutdownOptions>> {
         let mut state = self.state.lock();
         loop {
             if let Some(error) = state.failed.take() {
@@ -114,7 +115,10 @@ impl Shutdown {
             if let Some(how) = state.asked.take() {
                 state.under_way = true;
                 state.aborted = false;
-                return Ok(how);
+                return Ok(Some(how));
+            }
+            if !state.clients.is_empty() {
+                return Ok(None);
             }
             self.changed.wait(&mut state);
         }
@@ -140,6 +144,7 @@ impl Shutdown {
     }
 
     /// Ends a shutdown that was aborted or has failed. Returns the clients that wait for the result.
+    #[must_use]
     pub fn give_up(&self) -> Vec<u64> {
         let mut state = self.state.lock();
         state.under_way = false;
@@ -167,6 +172,7 @@ mod tests {
         assert!(!shutdown.ask(ShutdownOptions::default(), Some(1)));
         assert!(shutdown.ask(ShutdownOptions::default(), Some(2)));
         assert!(shutdown.abort() && shutdown.is_aborted());
+        assert_eq!(shutdown.wait().unwrap(), None);
         assert_eq!(shutdown.give_up(), [1, 2]);
     }
 }

@@ -29,8 +29,23 @@ const REDIRECT_TIME: Duration = Duration::from_millis(50);
 
 /// Waits until a shutdown succeeds, or returns the error of [`Shutdown::fail`](os::Shutdown::fail).
 pub fn run(server: &Server) -> io::Result<()> {
-    while !(ShutdownAttempt { server, how: server.shutdown.wait()? }).run() {}
-    Ok(())
+    loop {
+        let Some(how) = server.shutdown.wait()? else {
+            reply_with_failure(server);
+            continue;
+        };
+        if (ShutdownAttempt { server, how }).run() {
+            return Ok(());
+        }
+    }
+}
+
+/// Ends a failed or aborted shutdown, and sends an error to the clients that requested it.
+fn reply_with_failure(server: &Server) {
+    let error = ReplyError::fixed("ERR Errors trying to SHUTDOWN. Check logs.");
+    for client in server.shutdown.give_up() {
+        server.mailboxes.post_all(|| Mail::unblock(client, error_reply(&error)));
+    }
 }
 
 fn wait_while(deadline_ms: i64, condition: impl Fn() -> bool) {
@@ -128,7 +143,7 @@ impl ShutdownAttempt<'_> {
         let by_signal = self.server.shutdown.is_by_signal();
         while by_signal && self.server.config.switches.cron_paused.load(Ordering::Relaxed) {
             if self.server.shutdown.is_aborted() {
-                self.server.shutdown.give_up();
+                reply_with_failure(self.server);
                 return false;
             }
             std::thread::sleep(POLL_INTERVAL);
@@ -241,11 +256,7 @@ impl ShutdownAttempt<'_> {
     /// Resumes normal service, and sends an error to the clients that sent SHUTDOWN.
     fn give_up(&self) {
         self.set_leaving(false);
-        let error = ReplyError::fixed("ERR Errors trying to SHUTDOWN. Check logs.");
-        for client in self.server.shutdown.give_up() {
-            let mail = || Mail::unblock(client, error_reply(&error));
-            self.server.mailboxes.post_all(mail);
-        }
+        reply_with_failure(self.server);
     }
 
     fn saves_snapshot(&self) -> bool {
