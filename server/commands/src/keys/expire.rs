@@ -1,23 +1,23 @@
 //! Commands that set, return or remove the expiry of a key.
 
-use crate::common::expiry::{ExpiryConditions, expire_now, is_past};
+use crate::common::expiry::{ExpiryConditions, ExpiryUnit, expire_now, is_past};
 use crate::common::prelude::*;
 
-/// Converts a time in seconds or milliseconds, counted from `base_ms`, to an absolute time.
-fn absolute(time: i64, in_seconds: bool, base_ms: i64, name: &str) -> Result<i64, ReplyError> {
+/// Converts the time argument to milliseconds since the Unix epoch.
+fn absolute(time: i64, unit: ExpiryUnit, now_ms: i64, name: &str) -> Result<i64, ReplyError> {
     let invalid = || ReplyError::invalid_expire(name);
-    let ms = if in_seconds { time.checked_mul(1000).ok_or_else(invalid)? } else { time };
+    let ms = time.checked_mul(unit.ms()).ok_or_else(invalid)?;
+    let base_ms = unit.base_ms(now_ms);
     // A time that is too small to be represented is in the past anyway. Redis accepts it.
     if ms > 0 { ms.checked_add(base_ms).ok_or_else(invalid) } else { Ok(ms.saturating_add(base_ms)) }
 }
 
-fn set_expiry(cx: &mut Cx<'_>, args: &mut Args<'_>, in_seconds: bool, relative: bool) -> HandlerResult {
+fn set_expiry(cx: &mut Cx<'_>, args: &mut Args<'_>, unit: ExpiryUnit) -> HandlerResult {
     let (key, time) = (args.key()?, args.bytes()?);
     let options = args.position();
     let conditions = ExpiryConditions::parse(args)?;
     let time = protocol::number::parse_i64(time).ok_or(ReplyError::NOT_INTEGER)?;
-    let base_ms = if relative { cx.now_ms } else { 0 };
-    let at_ms = absolute(time, in_seconds, base_ms, cx.name())?;
+    let at_ms = absolute(time, unit, cx.now_ms, cx.name())?;
     let present = cx.keys.find(key).map(Entry::expire_at_ms);
     if !present.is_some_and(|current_ms| conditions.allow(current_ms, at_ms)) {
         cx.reply.integer(0);
@@ -39,19 +39,19 @@ fn set_expiry(cx: &mut Cx<'_>, args: &mut Args<'_>, in_seconds: bool, relative: 
 }
 
 fn expire(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    set_expiry(cx, args, true, true)
+    set_expiry(cx, args, ExpiryUnit::Ex)
 }
 
 fn pexpire(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    set_expiry(cx, args, false, true)
+    set_expiry(cx, args, ExpiryUnit::Px)
 }
 
 fn expireat(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    set_expiry(cx, args, true, false)
+    set_expiry(cx, args, ExpiryUnit::ExAt)
 }
 
 fn pexpireat(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    set_expiry(cx, args, false, false)
+    set_expiry(cx, args, ExpiryUnit::PxAt)
 }
 
 /// Replies with the result of `show`, which gets the expiry and the time now; -1 without an expiry, -2
