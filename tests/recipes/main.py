@@ -35,7 +35,7 @@ def in_namespaces(*command: str, **variables: str) -> subprocess.CompletedProces
 
 
 def missing_requirement() -> str | None:
-    programs = ["unshare", "nsenter", "mount", "ip", "nft", "openssl", "redis-server", "redis-cli"]
+    programs = ["unshare", "nsenter", "mount", "ip", "nft", "openssl", "redis-server", "redis-cli", "redis-benchmark"]
     programs += [str(PEERS / "valkey9/bin/valkey-server"), str(PEERS / SEAWEEDFS)]
     if missing := [program for program in programs if not shutil.which(program)]:
         return ", ".join(missing)

@@ -72,6 +72,7 @@ def pages() -> list[str]:
 
 
 def recipes() -> list[Block]:
-    """The blocks that a test must run."""
+    """The blocks that a test must run. The package tests run the README's fixture example."""
+    fixture = section("README.md", "Features", "python")
     blocks = (block for page in pages() for block in blocks_of(page))
-    return [block for block in blocks if block.language in ("console", "python")]
+    return [block for block in blocks if block.language in ("console", "python") and block not in fixture]

@@ -13,6 +13,7 @@ import manual
 from harness.waiting import wait_until
 
 PYTEST = ("python", "-m", "pytest", "-p", "no:cacheprovider")
+EXAMPLES = manual.blocks_of("docs/start/testing.md") + manual.section("README.md", "Features", "python")
 
 
 def run(*command: str | Path, code: int = 0) -> str:
@@ -28,12 +29,12 @@ def write(name: str, text: str) -> Path:
     return path
 
 
-@pytest.mark.parametrize("block", manual.blocks_of("docs/start/testing.md"), ids=lambda block: block.place)
+@pytest.mark.parametrize("block", EXAMPLES, ids=lambda block: block.place)
 def test_the_manual(block: manual.Block) -> None:
     if block.language == "python":
-        run(*PYTEST, write(f"example_{block.line}.py", block.text))
+        run(*PYTEST, write(f"example_{EXAMPLES.index(block)}.py", block.text))
     elif block.language == "js":
-        run("node", "--test", write(f"example_{block.line}.mjs", block.text))
+        run("node", "--test", write(f"example_{EXAMPLES.index(block)}.mjs", block.text))
     else:
         assert not block.missing_output(run("/bin/sh", "-ec", "\n".join(block.commands)))
 
