@@ -503,3 +503,20 @@ fn clients_are_served_while_a_rewrite_changes_the_manifest() {
         assert_eq!(server.ask_line("GET n"), killed_at.to_string());
     }
 }
+
+#[test]
+fn automatic_rewrites_back_off_after_three_failures() {
+    let server = Server::start(Kind::Balas, &["appendonly yes", "auto-aof-rewrite-min-size 1000"]);
+    let obstacle = server.dir.join("appendonlydir/temp-appendonly.aof.base.rdb");
+    fs::create_dir(&obstacle).expect("a directory in place of the new base");
+    let failures = || server.info_number("aof_rewrites_consecutive_failures");
+    server.ok(&["SET", "k", &"v".repeat(2000)]);
+    wait_until("three rewrites fail", 3 * SOON, || failures() == 3);
+    let failed_at = server.info_number("uptime_in_seconds");
+    wait_until("the short delay passes", 3 * SOON, || server.info_number("uptime_in_seconds") > failed_at + 7);
+    assert_eq!(failures(), 3);
+
+    fs::remove_dir(&obstacle).expect("the directory");
+    server.ask(&["BGREWRITEAOF"]);
+    wait_until("a manual rewrite succeeds", SOON, || failures() == 0);
+}

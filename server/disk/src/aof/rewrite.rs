@@ -22,8 +22,16 @@ use threads::{ExclusiveProof, OrderedGuard};
 /// usual manifest, base and two increments.
 const OPEN_FILES_MAX: usize = 4;
 
-/// The delay before another attempt, after the rewrite that creates the first base has failed.
+/// The minimum delay before a failed rewrite is retried automatically.
 const RETRY_MS: i64 = 5_000;
+
+/// Returns how much longer than [`RETRY_MS`] a growth-triggered rewrite waits after consecutive failures. Each attempt
+/// adds an increment file and may fill the disk. As in Redis, the backoff starts at the third failure, and doubles from
+/// a minute to an hour.
+fn backoff_ms(failures: u64) -> i64 {
+    let minutes: i64 = failures.checked_sub(3).map_or(0, |doublings| 1 << doublings.min(6));
+    minutes.min(60) * 60_000
+}
 
 /// The result of a request for a rewrite.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -428,7 +436,9 @@ impl Aof {
             return;
         }
         let growth = current.saturating_sub(base) * 100 / base;
-        if growth >= settings.aof_rewrite_percentage && !is_rewriting {
+        let failures = self.stats.failed_rewrites.load(Ordering::Relaxed);
+        let due_ms = self.retry_at_ms.load(Ordering::Relaxed) + backoff_ms(failures);
+        if growth >= settings.aof_rewrite_percentage && !is_rewriting && clock::steady_ms() >= due_ms {
             log::notice(&format!("Starting automatic rewriting of AOF on {growth}% growth"));
             self.ask_for_rewrite(false);
         }
