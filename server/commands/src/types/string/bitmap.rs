@@ -133,22 +133,32 @@ fn search_pieces(
     })
 }
 
-#[multiversion(targets("x86_64+popcnt"))]
+/// Adds three words at each bit position separately. Returns the low bits and the high bits of the 64 sums.
+#[inline(always)]
+fn carry_save_add(a: u64, b: u64, c: u64) -> (u64, u64) {
+    (a ^ b ^ c, (a & b) | ((a ^ b) & c))
+}
+
+/// Counts the set bits. Carry-save addition reduces every seven words to three before they are counted.
+#[multiversion(targets("x86_64+avx2+popcnt", "x86_64+sse4.2+popcnt"))]
 fn count_ones(bytes: &[u8]) -> u64 {
     // Reading several regions in parallel gives higher memory bandwidth than one sequential scan.
-    const PARTS: usize = 4;
-    let lines = bytes.as_chunks::<64>().0;
-    let per_part = lines.len() / PARTS;
+    const PARTS: usize = 7;
+    const CACHE_LINE_WORDS: usize = 8;
+    let (words, rest) = bytes.as_chunks::<8>();
+    let per_part = words.len() / (PARTS * CACHE_LINE_WORDS) * CACHE_LINE_WORDS;
+    let word = |part: usize, at: usize| u64::from_ne_bytes(words[part * per_part..][..per_part][at]);
     let mut count = 0;
-    for line in 0..per_part {
-        for part in 0..PARTS {
-            for word in lines[part * per_part + line].as_chunks::<8>().0 {
-                count += u64::from(u64::from_ne_bytes(*word).count_ones());
-            }
-        }
+    for at in 0..per_part {
+        let (ones, twos_a) = carry_save_add(word(0, at), word(1, at), word(2, at));
+        let (ones, twos_b) = carry_save_add(ones, word(3, at), word(4, at));
+        let (ones, twos_c) = carry_save_add(ones, word(5, at), word(6, at));
+        let (twos, fours) = carry_save_add(twos_a, twos_b, twos_c);
+        count += u64::from(ones.count_ones())
+            + 2 * u64::from(twos.count_ones())
+            + 4 * u64::from(fours.count_ones());
     }
-    let (words, rest) = bytes[64 * PARTS * per_part..].as_chunks::<8>();
-    for word in words {
+    for word in &words[PARTS * per_part..] {
         count += u64::from(u64::from_ne_bytes(*word).count_ones());
     }
     count + rest.iter().map(|byte| u64::from(byte.count_ones())).sum::<u64>()
@@ -489,6 +499,19 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn count_ones_equals_the_sum_over_all_bytes() {
+        let mut random = vec![0; 2500];
+        fastrand::Rng::with_seed(7).fill(&mut random);
+        for bytes in [random, vec![0xff; 2500]] {
+            let mut expected = 0;
+            for start in (0..bytes.len()).rev() {
+                expected += u64::from(bytes[start].count_ones());
+                assert_eq!(count_ones(&bytes[start..]), expected, "from byte {start}");
+            }
+        }
+    }
 
     #[test]
     fn find_bit_finds_the_same_as_a_search_bit_by_bit() {
