@@ -137,6 +137,7 @@ impl MemberIndex {
     }
 
     /// Returns the bucket for a hash: its low bits, or one bit less if this bucket does not exist yet.
+    #[inline]
     fn index_of(&self, hash: u32) -> usize {
         bucket_of(hash as usize, self.bucket_count())
     }

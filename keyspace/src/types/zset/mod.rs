@@ -454,16 +454,21 @@ impl ZSetValue {
         }
     }
 
-    /// Visits a part of the elements, for ZSCAN. Returns the next cursor, or 0 at the end.
-    pub fn scan(&self, cursor: u64, mut visit: impl FnMut(Element<'_>, StoredScore<'_>)) -> u64 {
+    /// Visits at least `count` elements for ZSCAN, unless the scan ends first. Returns the next cursor, or 0 at the end.
+    pub fn scan(
+        &self,
+        cursor: u64,
+        count: usize,
+        mut visit: impl FnMut(Element<'_>, StoredScore<'_>),
+    ) -> u64 {
         match &self.repr {
             Repr::Listpack(pack) => {
                 Pairs::of(pack).for_each(|(member, score)| visit(member, StoredScore::Text(score)));
                 0
             }
-            Repr::Tree(tree) => {
-                tree.scan(cursor, |member, score| visit(Element::Bytes(member), StoredScore::Number(score)))
-            }
+            Repr::Tree(tree) => tree.scan(cursor, count, |member, score| {
+                visit(Element::Bytes(member), StoredScore::Number(score))
+            }),
         }
     }
 }

@@ -120,7 +120,8 @@ fn check(zset: &ZSetValue, model: &Model, rng: &mut fastrand::Rng) {
     let mut scanned = BTreeMap::new();
     let mut cursor = 0;
     loop {
-        cursor = zset.scan(cursor, |member, score| {
+        let (before, count) = (scanned.len(), 1 + scanned.len() % 100);
+        cursor = zset.scan(cursor, count, |member, score| {
             let score = match score {
                 StoredScore::Text(text) => pack::score_of(text),
                 StoredScore::Number(score) => score,
@@ -130,6 +131,7 @@ fn check(zset: &ZSetValue, model: &Model, rng: &mut fastrand::Rng) {
         if cursor == 0 {
             break;
         }
+        assert!((count..count + 100).contains(&(scanned.len() - before)));
     }
     assert_eq!(scanned, model.0);
     for count in [0, 1, 4, 1000] {

@@ -257,36 +257,42 @@ impl Tree {
         Iter { tree: self, front, back: TreePath { offset: back.offset + 1, ..back }, rest: ranks.len() }
     }
 
-    /// Visits a part of the members. Returns the next cursor, or 0 at the end.
+    /// Visits at least `count` members, unless the scan ends first. Returns the next cursor, or 0 at the end.
     ///
     /// The members are scattered across leaves, so they are looked up in stages, each of which prefetches for the next.
-    pub(super) fn scan(&self, mut cursor: u64, mut visit: impl FnMut(&[u8], f64)) -> u64 {
-        /// The number of index buckets per call. Together they hold about as many members as one bucket of a large set.
+    pub(super) fn scan(&self, mut cursor: u64, count: usize, mut visit: impl FnMut(&[u8], f64)) -> u64 {
+        /// The number of index buckets per batch. Together they hold about as many members as one bucket of a large set.
         const BUCKETS: usize = 4;
         let mut entries = Vec::with_capacity(8 * BUCKETS);
-        for _ in 0..BUCKETS {
-            cursor = self.index.scan(cursor, |hash, id| entries.push((self.leaves.get(id), hash)));
-            if cursor == 0 {
-                break;
+        let mut members = Vec::with_capacity(8 * BUCKETS);
+        let mut visited = 0;
+        loop {
+            for _ in 0..BUCKETS {
+                cursor = self.index.scan(cursor, |hash, id| entries.push((self.leaves.get(id), hash)));
+                if cursor == 0 {
+                    break;
+                }
+            }
+            for &(leaf, _) in &entries {
+                // A leaf is not aligned, so it can reach into a third cache line.
+                for offset in [0, CACHE_LINE, size_of::<Leaf>() - 1] {
+                    prefetch(std::ptr::from_ref(leaf).wrapping_byte_add(offset));
+                }
+            }
+            self.index.prefetch_scan(cursor, BUCKETS);
+            entries.iter().for_each(|(leaf, _)| leaf.prefetch());
+            for (leaf, hash) in entries.drain(..) {
+                for offset in leaf.with_hash(hash) {
+                    leaf.prefetch_member(offset);
+                    members.push((leaf, offset));
+                }
+            }
+            visited += members.len();
+            members.drain(..).for_each(|(leaf, offset)| visit(leaf.member(offset), leaf.score(offset)));
+            if cursor == 0 || visited >= count {
+                return cursor;
             }
         }
-        for &(leaf, _) in &entries {
-            // A leaf is not aligned, so it can reach into a third cache line.
-            for offset in [0, CACHE_LINE, size_of::<Leaf>() - 1] {
-                prefetch(std::ptr::from_ref(leaf).wrapping_byte_add(offset));
-            }
-        }
-        self.index.prefetch_scan(cursor, BUCKETS);
-        entries.iter().for_each(|(leaf, _)| leaf.prefetch());
-        let mut members = Vec::with_capacity(entries.len());
-        for (leaf, hash) in entries {
-            for offset in leaf.with_hash(hash) {
-                leaf.prefetch_member(offset);
-                members.push((leaf, offset));
-            }
-        }
-        members.into_iter().for_each(|(leaf, offset)| visit(leaf.member(offset), leaf.score(offset)));
-        cursor
     }
 }
 

@@ -240,7 +240,7 @@ fn zscan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     };
     let options = ScanOptions::parse(args, ScanTarget::Scored, cx.settings.identity)?;
     reply_scan(reply, &options, cursor, |cursor, found| {
-        zset.scan(cursor, |member, score| {
+        zset.scan(cursor, options.count, |member, score| {
             if !found.offer(member) {
                 return;
             }
