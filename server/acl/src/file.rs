@@ -1,7 +1,7 @@
 //! Users and roles in files: the `user` and `role` lines of redis.conf, and the file that `aclfile` names.
 
 use crate::role::{self, PrincipalKind, Roles};
-use crate::{Acl, ReloadedUsers, RuleError, Rules, has_space_or_nul, initial_default, merge_selectors};
+use crate::{Acl, Hash, ReloadedUsers, RuleError, Rules, has_space_or_nul, initial_default, merge_selectors};
 use command_table::secrets::REDACTED;
 use config::text_file::{self, Pitfall, Syntax, is_false_space};
 use config::{Config, Settings, bytes_of, quoted, text_of};
@@ -43,11 +43,12 @@ impl Acl {
         if settings.requirepass.is_empty() && !extra.is_empty() {
             log::warning("WARNING: requirepass-extra has no effect without requirepass.");
         }
+        let accepts = |password: &str| rules.accepts(&Hash::of(&bytes_of(password)));
         let effect = match () {
             () if settings.requirepass.is_empty() || !rules.is_on => return,
             () if rules.needs_no_password => "clients need NO password",
-            () if !rules.accepts(&bytes_of(&settings.requirepass)) => "only the passwords of that line work",
-            () if !extra.is_empty() && !rules.accepts(&bytes_of(extra)) => "requirepass-extra does not work",
+            () if !accepts(&settings.requirepass) => "only the passwords of that line work",
+            () if !extra.is_empty() && !accepts(extra) => "requirepass-extra does not work",
             () if rules.passwords.len() > initial_default(settings).passwords.len() => {
                 "other passwords work, too"
             }

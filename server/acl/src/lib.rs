@@ -129,7 +129,7 @@ impl Acl {
     }
 
     /// Returns the user if the name and the password are correct.
-    pub fn authenticate(&self, name: &[u8], password: &[u8]) -> Option<Arc<User>> {
+    pub fn authenticate(&self, name: &[u8], password: &Hash) -> Option<Arc<User>> {
         self.user(name).filter(|user| user.rules().accepts(password))
     }
 

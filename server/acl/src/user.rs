@@ -167,12 +167,11 @@ impl Rules {
     }
 
     /// Whether the user can log in with this password. Compares all passwords, so that the time is constant.
-    pub(crate) fn accepts(&self, password: &[u8]) -> bool {
+    pub(crate) fn accepts(&self, password: &Hash) -> bool {
         if !self.is_on {
             return false;
         }
-        let hash = Hash::of(password);
-        self.passwords.iter().fold(self.needs_no_password, |accepted, known| accepted | known.is(&hash))
+        self.passwords.iter().fold(self.needs_no_password, |accepted, known| accepted | known.is(password))
     }
 
     pub fn flags(&self) -> Vec<&'static str> {

@@ -3,7 +3,7 @@
 use super::client::{check_name, set_name};
 use crate::common::prelude::*;
 use crate::exec::permissions::{WrongPassword, check_password};
-use acl::Context;
+use acl::{Context, Hash};
 use command_table::secrets::{self, Secrets};
 use config::Identity;
 use protocol::{Argv, Resp};
@@ -70,6 +70,7 @@ fn auth(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 /// Logs the client in, for AUTH and HELLO.
 fn authenticate(cx: &mut Cx<'_>, argv: Argv<'_>, name: &[u8], password: &[u8]) -> HandlerResult {
     let context = if cx.in_transaction { Context::Multi } else { Context::Toplevel };
+    let password = &Hash::of(password);
     let user = match check_password(cx.server, cx.session, argv, (name, password), context) {
         Ok(user) => user,
         Err(WrongPassword { delay_ms }) => {

@@ -29,8 +29,8 @@ impl Session {
     }
 
     /// Completes an AUTH that [`Session::log_in`] has accepted.
-    pub fn note_password(&mut self, password: &[u8]) {
-        self.password_fingerprint = Some(acl::Hash::of(password).fingerprint());
+    pub fn note_password(&mut self, password: &acl::Hash) {
+        self.password_fingerprint = Some(password.fingerprint());
         self.ask(ConnRequest::UserChanged);
     }
 

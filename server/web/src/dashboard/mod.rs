@@ -22,7 +22,7 @@ mod failover;
 
 use crate::access::{self, AccessError};
 use crate::message::{Request, Response, json};
-use acl::User;
+use acl::{Hash, User};
 use error::Error;
 use hyper::header::SET_COOKIE;
 use hyper::{Method, StatusCode};
@@ -151,7 +151,7 @@ impl Dashboard {
 
     /// Returns the login's user, unless that user was deleted or disabled, or no longer has this password.
     fn user_of(&self, login: &Login) -> Option<Arc<User>> {
-        let user = self.server.acl.authenticate(login.user.as_bytes(), login.password.as_bytes());
+        let user = self.server.acl.authenticate(login.user.as_bytes(), &Hash::of(login.password.as_bytes()));
         user.filter(|user| !self.evades_certificates(user))
     }
 
