@@ -127,6 +127,13 @@ impl Machine {
         self.todo.save_and_update();
     }
 
+    /// If a master has disconnected without finishing its load, returns when its first attempt began. Timeouts count
+    /// from then, because a master in a restart loop answers pings during each attempt.
+    pub(super) fn failed_startup_ms(&self, idx: NodeIdx) -> Option<i64> {
+        let node = &self.nodes[idx];
+        node.starting_since_ms.filter(|_| node.is_voter() && self.answered_links(idx).next().is_none())
+    }
+
     /// Flags an unresponsive node as PFAIL. For a master with replicas, this is deferred while this node has promised
     /// not to vote for those replicas. An earlier FAIL flag would only lengthen the outage, because it stops all shards
     /// until the election is over.

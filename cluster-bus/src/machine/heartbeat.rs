@@ -182,7 +182,7 @@ impl Machine {
         node.flags.insert(header.flags.only(NodeFlags::ROLE));
         node.pong_received_ms = cx.now_ms;
         node.ping_sent_ms = 0;
-        node.note_sender(header);
+        node.note_sender(cx.now_ms, header);
         self.todo.save();
         self.todo.routing = true;
         true

@@ -101,8 +101,8 @@ pub(crate) struct Node {
     pub fail_reports: Vec<(NodeIdx, i64)>,
     pub supported_extensions: SupportedExtensions,
     pub abilities: Capabilities,
-    /// The peer is loading its files at startup.
-    is_starting: bool,
+    /// Since when the peer has been loading its files at startup, including failed attempts, in Unix milliseconds.
+    pub starting_since_ms: Option<i64>,
     /// The `currentEpoch` in the peer's last message.
     pub heard_epoch: Epoch,
     pub process: MasterProcess,
@@ -161,7 +161,7 @@ impl Node {
             fail_reports: Vec::new(),
             supported_extensions: SupportedExtensions::default(),
             abilities: Capabilities::default(),
-            is_starting: false,
+            starting_since_ms: None,
             heard_epoch: Epoch(0),
             process: MasterProcess::default(),
             lease: Lease::default(),
@@ -177,10 +177,11 @@ impl Node {
     }
 
     /// Marks the node as seen, and records the capabilities and status in its message header.
-    pub(super) fn note_sender(&mut self, header: &Header<'_>) {
+    pub(super) fn note_sender(&mut self, now_ms: i64, header: &Header<'_>) {
         self.seen_alive = true;
         self.abilities = Capabilities::of(header);
-        self.is_starting = header.balas.is_some_and(|fields| fields.is_starting);
+        let is_starting = header.balas.is_some_and(|fields| fields.is_starting);
+        self.starting_since_ms = is_starting.then_some(self.starting_since_ms.unwrap_or(now_ms));
         self.heard_epoch = header.current_epoch;
     }
 
@@ -191,7 +192,7 @@ impl Node {
 
     /// Whether the node is reachable, and is loading its files at startup.
     pub(super) fn is_loading(&self) -> bool {
-        self.is_starting && !self.has(NodeFlags::FAILING)
+        self.starting_since_ms.is_some() && !self.has(NodeFlags::FAILING)
     }
 
     pub(super) fn has(&self, flags: NodeFlags) -> bool {

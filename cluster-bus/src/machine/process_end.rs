@@ -39,8 +39,6 @@ pub(crate) struct SyncEvidence {
     announced_offset: u64,
     /// When a link that carried offset announcements was closed. By then, all announcements have arrived.
     master_ended_ms: Option<i64>,
-    /// When the master first exited again without having loaded its files.
-    load_failed_ms: Option<i64>,
     /// This process was not stalled at `master_ended_ms`. A later stall, for example to save an epoch, does not matter.
     was_running: bool,
     /// When the replication link broke.
@@ -65,9 +63,9 @@ impl Machine {
             return false;
         }
         self.nodes[master].process = MasterProcess { serving_run, ended_ms: None };
+        self.nodes[master].starting_since_ms = None;
         if self.me().master == Some(master) {
             self.sync.master_ended_ms = None;
-            self.sync.load_failed_ms = None;
             if !is_same_run {
                 self.sync.announced_offset = 0;
             }
@@ -164,41 +162,28 @@ impl Machine {
         }
     }
 
-    /// Whether this replica's master shut down cleanly, started again, and exited while it was loading.
-    fn has_failed_to_load(&self, master: NodeIdx) -> bool {
-        self.replication.master_has_shut_down
-            && self.nodes[master].is_loading()
-            && self.answered_links(master).next().is_none()
-    }
-
-    /// Records the first failed load of this replica's master.
-    pub(super) fn watch_master_load(&mut self, cx: &Cx<'_>) {
-        if self.me().master.is_some_and(|master| self.has_failed_to_load(master)) {
-            self.sync.load_failed_ms.get_or_insert(cx.now_ms);
-        }
-    }
-
-    /// Whether this replica's master shut down cleanly at `ended_ms`, and is in its grace period or has started again. Only the
-    /// first failed load renews the grace period. A master in a restart loop answers pings, so it never reaches the node timeout.
+    /// Whether this replica's master shut down cleanly at `ended_ms`, and is in its grace period or has started again.
     pub(super) fn awaits_restart(&self, cx: &Cx<'_>, master: NodeIdx, ended_ms: i64) -> bool {
-        let grace_ms = grace_period_ms(self.config.node_timeout_ms);
-        if self.has_failed_to_load(master) {
-            return self.sync.load_failed_ms.is_none_or(|failed_ms| cx.now_ms - failed_ms < grace_ms);
-        }
         let node = &self.nodes[master];
+        let failed_ms = self.failed_startup_ms(master);
         let has_started = node.is_loading() || node.data_received_ms > ended_ms + CLOSE_SPREADS_MS;
-        self.replication.master_has_shut_down && (has_started || cx.now_ms - ended_ms < grace_ms)
+        let is_running = has_started && failed_ms.is_none();
+        let waited_ms = cx.now_ms - failed_ms.unwrap_or(ended_ms);
+        self.replication.master_has_shut_down
+            && (is_running || waited_ms < grace_period_ms(self.config.node_timeout_ms))
     }
 
     /// Returns when the master's process exited, if this replica appears to have all of its writes: the replica was
     /// running and connected until then, and has reached every announced offset. The evidence expires after a node
     /// timeout, unless the master has failed to load since.
     pub(super) fn master_ended_while_in_sync(&self, cx: &Cx<'_>, master: NodeIdx) -> Option<i64> {
+        let has_failed_to_load =
+            self.replication.master_has_shut_down && self.failed_startup_ms(master).is_some();
         let lasts_ms = self.config.node_timeout_ms + self.config.promise_margin_ms();
         let ended_ms = self
             .sync
             .master_ended_ms
-            .filter(|ended_ms| cx.now_ms - ended_ms <= lasts_ms || self.has_failed_to_load(master))?;
+            .filter(|ended_ms| cx.now_ms - ended_ms <= lasts_ms || has_failed_to_load)?;
         let was_connected =
             self.sync.link_lost_ms.is_some_and(|lost_ms| ended_ms - lost_ms <= BREAK_TOLERANCE_MS);
         let has_all = !self.replication.has_unapplied_writes

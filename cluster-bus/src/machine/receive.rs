@@ -154,7 +154,7 @@ impl Machine {
         let node = &mut self.nodes[sender];
         node.data_received_ms = cx.now_ms;
         let knew_reelection = node.abilities.knows_reelection;
-        node.note_sender(header);
+        node.note_sender(cx.now_ms, header);
         if !header.grants_leases {
             self.obligations.end_promise(sender);
         }

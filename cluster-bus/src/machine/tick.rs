@@ -25,7 +25,6 @@ impl Machine {
             self.check_node(cx, idx);
             self.keep_idle_link(cx, idx);
         }
-        self.watch_master_load(cx);
         self.advance_votes(cx);
         self.leave_shared_shard(cx);
         self.tick_in_sync(cx);
@@ -134,7 +133,10 @@ impl Machine {
                 return self.ping_failover_replica(cx, idx);
             }
         }
-        if node.ping_sent_ms != 0 && ping_delay_ms.min(data_delay_ms) > timeout_ms {
+        let is_unreachable = node.ping_sent_ms != 0 && ping_delay_ms.min(data_delay_ms) > timeout_ms;
+        if is_unreachable
+            || self.failed_startup_ms(idx).is_some_and(|since_ms| cx.now_ms - since_ms > timeout_ms)
+        {
             self.mark_pfail(cx, idx);
         }
     }

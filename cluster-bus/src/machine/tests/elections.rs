@@ -403,23 +403,38 @@ fn fail_to_load(cluster: &mut Cluster, ticks: usize) {
 }
 
 #[test]
-fn a_master_that_loads_after_a_shutdown_is_replaced_only_a_timeout_after_the_load_fails() {
-    let mut cluster = with_stopped_master();
-    cluster.tick(10);
-    fail_to_load(&mut cluster, 300);
-    cluster.tick(143);
-    assert!(!cluster.machines[3].is_master());
-    cluster.tick(30);
-    assert!(cluster.machines[3].is_master());
+fn a_master_that_loads_for_many_timeouts_is_replaced_only_when_the_load_fails() {
+    for syncs_each_write in [false, true] {
+        let mut cluster = with_stopped_master();
+        cluster.machines[3].replication.syncs_each_write = syncs_each_write;
+        cluster.tick(10);
+        // This exceeds the limit of `cluster-replica-validity-factor`.
+        fail_to_load(&mut cluster, 2000);
+        assert!(!cluster.machines[3].is_master());
+        cluster.tick(5);
+        assert!(cluster.machines[3].is_master());
+    }
 }
 
 #[test]
-fn a_master_in_a_restart_loop_is_replaced() {
-    let mut cluster = with_stopped_master();
-    for _ in 0..4 {
-        fail_to_load(&mut cluster, 50);
-        assert!(!cluster.machines[3].is_master());
-        cluster.tick(5);
+fn a_master_in_a_restart_loop_is_replaced_even_without_a_fast_failover() {
+    let variants: [fn(&mut ReplicationStatus); 4] = [
+        |_| {},
+        |replica| replica.syncs_each_write = true,
+        |replica| replica.has_unapplied_writes = true,
+        |replica| {
+            replica.syncs_each_write = true;
+            replica.master_has_shut_down = false;
+        },
+    ];
+    for (number, change) in variants.into_iter().enumerate() {
+        let mut cluster = with_stopped_master();
+        change(&mut cluster.machines[3].replication);
+        for _ in 0..3 {
+            fail_to_load(&mut cluster, 50);
+            assert!(!cluster.machines[3].is_master(), "variant {number}");
+            cluster.tick(5);
+        }
+        assert!(cluster.machines[3].is_master(), "variant {number}");
     }
-    assert!(cluster.machines[3].is_master());
 }
