@@ -32,14 +32,29 @@ impl Machine {
 
     /// Like [`Machine::account_for_keys`], but runs after a promotion and does not claim unowned slots.
     pub fn account_for_inherited_keys(&mut self, cx: &mut Cx<'_>, slots_with_keys: &[Slot]) -> Vec<Slot> {
-        // Redis does not tell its replicas which slots it imports, so these keys may be the only copy.
+        // Redis does not tell its replicas which slots it imports, so these keys may be the only copy. Marking their
+        // slots as importing keeps them through restarts and failovers, until `cluster fix` moves them.
         if self
             .shard_peers()
             .any(|node| node.seen_alive && !node.abilities.is_balas && !node.abilities.is_valkey)
         {
+            let start = cx.out.len();
+            for &slot in slots_with_keys {
+                if let Some(owner) = self.slots.owner(slot).filter(|_| self.expects_no_keys(slot)) {
+                    self.resume_import(slot, owner);
+                }
+            }
+            self.finish_call(cx, start);
             return Vec::new();
         }
         self.ask_owners(cx, slots_with_keys)
+    }
+
+    fn resume_import(&mut self, slot: Slot, source: NodeIdx) {
+        self.slots.importing.insert(slot, source);
+        self.todo.save_and_update();
+        self.todo.routing = true;
+        self.todo.open_slots = true;
     }
 
     /// Whether this is a master that should have no keys in `slot`: the slot is not owned by it, being migrated, or
@@ -87,10 +102,7 @@ impl Machine {
             if self.slots.owner(slot) != Some(sender) || self.slots.is_unclaimed(slot) {
                 self.lost.unconfirmed.insert(slot);
             } else if migrating.contains(slot) {
-                self.slots.importing.insert(slot, sender);
-                self.todo.save_and_update();
-                self.todo.routing = true;
-                self.todo.open_slots = true;
+                self.resume_import(slot, sender);
             } else {
                 self.lost.slots.insert(slot);
             }

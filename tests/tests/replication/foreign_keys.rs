@@ -89,3 +89,21 @@ fn a_shard_keeps_its_keys_if_the_restore_of_another_shards_dump_is_abandoned() {
     node.restart();
     shard.assert_keys(&["{b}old"]);
 }
+
+#[test]
+fn the_successor_of_a_redis_target_keeps_the_migrated_keys_through_a_restart() {
+    let timeout = format!("cluster-node-timeout {NO_TIMEOUT_MS}");
+    let mut cluster = Cluster::start(&[Kind::Stock, Kind::Stock, Kind::Balas], &[&timeout, SAVES]);
+    cluster.form(2);
+    let [target, source, replica] = &mut cluster.nodes[..] else { unreachable!() };
+    source.ok(&["SET", "a", "1"]);
+    start_migration(15495, source, target);
+    source.ok(&["MIGRATE", "127.0.0.1", &target.port.to_string(), "a", "0", "30000"]);
+    replica.wait_until_in_sync(target);
+    target.kill();
+    replica.ok(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    replica.terminate();
+    replica.restart();
+    assert!(replica.ask_line("CLUSTER NODES").contains("[15495-<-"));
+    assert_eq!(replica.ask_line("CLUSTER COUNTKEYSINSLOT 15495"), "1");
+}
