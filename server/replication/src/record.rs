@@ -140,6 +140,16 @@ impl RestartRecord {
         }
     }
 
+    /// Assesses files that have only keys of other shards. Those keys will be deleted, so the files count as empty, or
+    /// as missing if this node did not write them. Treating them as a restore would empty the replicas.
+    pub(crate) fn restart_with_foreign_keys(&self, files: &StartupFiles) -> RestartAssessment {
+        let is_aof = matches!(files, StartupFiles::Aof { .. });
+        let is_own = self.point_of(files).is_some_and(|point| {
+            self.lineage.find(&point.replid).is_some() && !self.was_replaced(is_aof, Some(&point))
+        });
+        self.restart(if is_own { files } else { &StartupFiles::Missing }, false)
+    }
+
     /// Whether the RDB file of a node without persistence holds its latest dataset, because SAVE or BGSAVE had just
     /// written it.
     pub(crate) fn is_last_dataset(&self, files: &StartupFiles) -> bool {

@@ -213,14 +213,25 @@ impl Replication {
     }
 
     /// Initializes the dataset's lineage from the loaded files and the previous record. `is_marked` means that an
-    /// operator has declared the files authoritative with the restore marker.
+    /// operator has declared the files authoritative with the restore marker. `is_other_shard` means that this
+    /// master has loaded only keys of other shards.
     ///
     /// Requires: the dataset is loaded, and no command has used it.
-    pub fn note_start(&self, proof: ExclusiveProof<'_>, files: &StartupFiles, is_marked: bool) {
+    pub fn note_start(
+        &self,
+        proof: ExclusiveProof<'_>,
+        files: &StartupFiles,
+        is_marked: bool,
+        is_other_shard: bool,
+    ) {
         let last = &self.recorder.last;
         let settings = self.settings();
         let has_data = self.has_data();
-        let mut restart = last.restart(files, has_data);
+        let mut restart = if is_other_shard {
+            last.restart_with_foreign_keys(files)
+        } else {
+            last.restart(files, has_data)
+        };
         let is_replaced = restart.lineage.start == FileOrigin::Replaced;
         let is_own = restart.lineage.start == FileOrigin::Own && !last.was_aof_changed(files);
         let is_intact = last.is_intact && restart.is_complete && is_own;

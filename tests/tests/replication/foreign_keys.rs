@@ -107,3 +107,18 @@ fn the_successor_of_a_redis_target_keeps_the_migrated_keys_through_a_restart() {
     assert!(replica.ask_line("CLUSTER NODES").contains("[15495-<-"));
     assert_eq!(replica.ask_line("CLUSTER COUNTKEYSINSLOT 15495"), "1");
 }
+
+#[test]
+fn a_shard_keeps_its_keys_if_a_refused_restore_is_followed_by_an_automatic_restart() {
+    for (keys, directive) in [(&["a"][..], "appendonly yes"), (&["a"], SAVES), (&[], "appendonly yes")] {
+        let mut shard = Shard::in_cluster(NO_TIMEOUT_MS, directive);
+        let node = &mut shard.first;
+        node.terminate();
+        _ = fs::remove_dir_all(node.dir.join("appendonlydir"));
+        insert_dump(node, keys);
+        fs::write(node.dir.join("this-backup-is-right"), "").unwrap();
+        assert_refuses_to_start(node, directive, "would empty the whole shard");
+        node.restart();
+        shard.assert_keys(&["{b}old"]);
+    }
+}

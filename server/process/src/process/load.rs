@@ -27,8 +27,9 @@ pub fn load(server: &Arc<Server>, had_marker: bool) -> Result<(), LoadError> {
         }
         Ok((files, is_marked))
     })?;
+    let is_other_shard = !server.replication.is_replica() && has_only_foreign_keys(server);
     let exclusive = server.gate.enter_exclusive();
-    server.replication.note_start(exclusive.proof(), &files, is_marked);
+    server.replication.note_start(exclusive.proof(), &files, is_marked, is_other_shard);
     server.replication.watched().inspect(|watched| watched.loaded(exclusive.proof()));
     server.data.loading().end_alone(exclusive.proof(), sole);
     if let Some(cluster) = &server.cluster {
@@ -78,13 +79,22 @@ pub(super) fn require_restored_data(server: &Server) -> Result<(), LoadError> {
     if !server.replication.has_data() {
         return Err(LoadError::EmptyRestore("the loaded files contain no data"));
     }
-    let Some(routing) = server.cluster.as_ref().map(|cluster| cluster.routing()) else { return Ok(()) };
-    let mut own_slots =
-        Slot::all().filter(|&slot| routing.is_in_my_shard(slot) || routing.owner(slot).is_none());
-    if !server.data.keyspace().is_empty() && own_slots.all(|slot| server.data.keys_in_slot(slot) == 0) {
+    if has_only_foreign_keys(server) {
         return Err(LoadError::EmptyRestore("all loaded keys belong to other shards"));
     }
     Ok(())
+}
+
+/// Whether there are keys, and all are in slots that other shards own and that are not moving to this node.
+fn has_only_foreign_keys(server: &Server) -> bool {
+    let Some(routing) = server.cluster.as_ref().map(|cluster| cluster.routing()) else { return false };
+    let mut own_slots = Slot::all().filter(|&slot| {
+        routing.is_in_my_shard(slot)
+            || routing.owner(slot).is_none()
+            || routing.is_moving(slot)
+            || routing.hidden.contains(slot)
+    });
+    !server.data.keyspace().is_empty() && own_slots.all(|slot| server.data.keys_in_slot(slot) == 0)
 }
 
 /// Whether the files of the dataset are so small that clients wait until they are loaded. Redis answers LOADING only
