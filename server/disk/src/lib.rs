@@ -22,7 +22,7 @@ pub use aof::{Aof, RewriteStatus, Seal, SyncMark, aof_names};
 pub use dialect::warn_if_ambiguous;
 pub use error::LoadError;
 pub use old_files::{
-    BACKUP_MARK, FileRetention, Preserved, marked_old_files, require_data_files, take_marker,
+    BACKUP_MARK, FileRetention, Preserved, RestoreMarker, marked_old_files, require_data_files, take_marker,
 };
 pub use saves::has_data;
 pub use snapshot::{

@@ -6,7 +6,7 @@
 mod marker;
 mod retention;
 
-pub use marker::{marked_old_files, require_data_files, take_marker};
+pub use marker::{RestoreMarker, marked_old_files, require_data_files, take_marker};
 
 use crate::{Disk, aof_names};
 use config::Settings;

@@ -66,8 +66,8 @@ pub fn run(prepared: PreparedStartup) -> io::Result<i32> {
     if settings.set_proc_title {
         title::set(&settings, config.mode_name(), config.file.as_deref());
     }
-    // The restore marker must not outlive a start that fails before loading, or it could undo a later recovery.
-    let had_marker = !config.is_sentinel && disk::take_marker(&settings.dir);
+    // The restore marker must not outlive a start that fails before loading, or it could undo a later failover.
+    let marker = if config.is_sentinel { None } else { disk::take_marker(&settings.dir) };
     let server = prepared.into_server()?;
     let (listeners, poll) = Listeners::bind(&settings)?;
     server.http_listeners.listen_to(&settings)?;
@@ -108,7 +108,7 @@ pub fn run(prepared: PreparedStartup) -> io::Result<i32> {
         let loader = server.clone();
         // Load on a separate thread, so that the server can be shut down in the meantime.
         spawn("loader", move || {
-            let loaded = crate::process::load::load(&loader, had_marker)
+            let loaded = crate::process::load::load(&loader, marker)
                 .inspect_err(|error| {
                     if let Some(advice) = error.advice() {
                         log::warning(advice);

@@ -9,6 +9,7 @@ use crate::dump_id::DumpId;
 use crate::record::{ADDRESSES_MAX, RestartRecord, ShutdownKind};
 use crate::record_file::RecordFile;
 use config::{Config, Settings};
+use disk::RestoreMarker;
 use os::{clock, log, random};
 use parking_lot::Mutex;
 use protocol::lineage::{FileOrigin, Lineage, Term};
@@ -212,16 +213,15 @@ impl Replication {
         self.recorder.last.is_cache && self.recorder.last.end != ShutdownKind::Open
     }
 
-    /// Initializes the dataset's lineage from the loaded files and the previous record. `is_marked` means that an
-    /// operator has declared the files authoritative with the restore marker. `is_other_shard` means that this
-    /// master has loaded only keys of other shards.
+    /// Initializes the dataset's lineage from the loaded files and the previous record. `is_other_shard` means that
+    /// this master has loaded only keys of other shards.
     ///
     /// Requires: the dataset is loaded, and no command has used it.
     pub fn note_start(
         &self,
         proof: ExclusiveProof<'_>,
         files: &StartupFiles,
-        is_marked: bool,
+        marker: Option<RestoreMarker>,
         is_other_shard: bool,
     ) {
         let last = &self.recorder.last;
@@ -236,7 +236,7 @@ impl Replication {
         let is_own = restart.lineage.start == FileOrigin::Own && !last.was_aof_changed(files);
         let is_intact = last.is_intact && restart.is_complete && is_own;
         self.begin_role(proof, self.is_replica());
-        if is_marked {
+        if marker.is_some() {
             (restart.lineage.start, restart.is_provisional) = (FileOrigin::Restored, false);
         } else if self.is_replica() && restart.lineage.start != FileOrigin::Restored {
             restart.lineage.start = FileOrigin::Own;
@@ -255,7 +255,7 @@ impl Replication {
         let empty_at = last.empty_at.clone().filter(|point| restart.lineage.terms.last() == Some(point));
         let may_lack_data = restart.is_provisional && !restart.is_complete;
         self.data.begin_lineage(proof, restart.lineage, restart.is_provisional);
-        self.note_marker(is_marked);
+        self.note_marker(marker);
         if let StartupFiles::Dump { .. } = files {
             self.disk.saves().set_dump_point(point.unwrap_or_else(|| self.data.history().uncounted_point()));
         }
@@ -377,6 +377,20 @@ impl Replication {
         let changes = self.awaits_replicas().then(|| self.data.changes());
         let notes = &mut *self.recorder.notes.lock();
         (notes.changes, notes.has_served) = (changes.unwrap_or(notes.changes), true);
+    }
+
+    /// Whether the other masters or the Sentinels let this node accept writes.
+    pub(crate) fn is_confirmed_master(&self) -> bool {
+        if self.is_replica() {
+            return false;
+        }
+        if !self.settings().cluster_enabled {
+            return !self.is_unconfirmed();
+        }
+        let holds = self.data.holds();
+        self.recorder.notes.lock().has_served
+            && holds.is_deferred(HoldOwner::Lease)
+            && holds.is_deferred(HoldOwner::Members)
     }
 
     /// Records a FLUSHALL, so that replicas do not mistake the empty dataset for data loss.

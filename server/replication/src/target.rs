@@ -116,7 +116,6 @@ impl ReplicationTarget {
             was_master: last.was_master,
             former_peers,
             overruled,
-            recoveries: RecoveryState::at_startup(),
             ..ReplicationTarget::default()
         }
     }

@@ -317,7 +317,7 @@ impl Operator<'_, '_> {
         let sets =
             self.shard.nodes.iter().flat_map(sets).map(|(node, set)| (node, files::keys_in(&set), set));
         let Some((node, keys, set)) = sets.rev().find(|(_, keys, _)| !keys.is_empty()) else { return };
-        std::fs::write(set.join(BACKUP_MARK), "").expect("own files");
+        files::touch(&set.join(BACKUP_MARK));
         self.shard.stop(node, Cause::Shutdown);
         self.shard.start(node);
         let (_, found) = self.shard.heal("the shard does not serve after files were brought back");

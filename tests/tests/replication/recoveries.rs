@@ -66,9 +66,42 @@ fn a_restore_overrides_an_earlier_recovery() {
     let mut shard = Shard::in_cluster(NO_TIMEOUT_MS, SAVES);
     stop_and_insert_dump(&mut shard);
     shard.second.ok(&["CLUSTER", "FAILOVER", "RECOVER"]);
+    // File times can be rounded down.
+    let uptime = || shard.second.info_number("uptime_in_seconds");
+    let recovered_at = uptime();
+    wait_until("a second has passed", SOON, || uptime() > recovered_at + 1);
     fs::write(shard.first.dir.join("this-backup-is-right"), "").expect("the marker");
     shard.first.restart();
     wait_until("the other node has the dump", SOON, || shard.second.ask_line("DBSIZE") == "1000");
+}
+
+#[test]
+fn a_recovery_overrides_a_marker_that_a_rejected_configuration_has_left() {
+    let mut shard = Shard::in_cluster(NO_TIMEOUT_MS, SAVES);
+    stop_and_insert_dump(&mut shard);
+    fs::write(shard.first.dir.join("this-backup-is-right"), "").expect("the marker");
+    shard.first.launch_with(&["no-such-directive 1"]);
+    assert_eq!(shard.first.wait_for_exit(), Some(1));
+    shard.second.ok(&["CLUSTER", "FAILOVER", "RECOVER"]);
+    wait_until_writable(&shard.second, "{b}old");
+    shard.first.restart();
+    shard.assert_keys(&["{b}old"]);
+    assert_eq!(kept_keys(&shard.first, SAVES).len(), 1000);
+}
+
+#[test]
+fn a_failover_overrides_a_restore_that_no_replica_has_copied() {
+    in_both(SHORT_TIMEOUT_MS, SAVES, |mut shard| {
+        stop_and_insert_dump(&mut shard);
+        fs::write(shard.first.dir.join("this-backup-is-right"), "").expect("the marker");
+        shard.first.restart_with(&["repl-diskless-sync-delay 1000"]);
+        wait_until("it is confirmed", SOON, || shard.first.log().contains("with the restored dataset"));
+        shard.first.pause();
+        wait_until_writable(&shard.second, "{b}old");
+        shard.first.resume();
+        shard.assert_keys(&["{b}old"]);
+        assert_eq!(kept_keys(&shard.first, SAVES).len(), 1000);
+    });
 }
 
 #[test]

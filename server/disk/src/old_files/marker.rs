@@ -12,11 +12,18 @@ use super::{
 };
 use crate::{Disk, LoadError};
 use config::{Settings, strerror};
-use os::log;
+use os::{clock, log};
 use persistence::storage::sync_dir;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+
+/// A marker that was found and removed.
+#[derive(Clone, Copy)]
+pub struct RestoreMarker {
+    /// When the operator created it, by [`clock::steady_ms`].
+    pub created_ms: i64,
+}
 
 /// The two sets involved in a revert. They are identified by inode, because they are renamed if loading preserves
 /// another set.
@@ -27,27 +34,28 @@ struct RevertDirs {
 }
 
 impl Disk {
-    /// Applies the restore marker, if there is one, and calls `load`, passing whether a marker was found. If `load`
+    /// Applies the restore marker, if there is one, and calls `load`, passing that marker. If `load`
     /// fails after a revert, the previous data files are put back.
     ///
-    /// `had_marker` is the result of [`take_marker`] at startup.
+    /// `marker` is the result of [`take_marker`] at startup.
     ///
     /// Requires: no file is loaded yet.
     pub fn load_with_marker<T>(
         &self,
-        had_marker: bool,
-        load: impl FnOnce(bool) -> Result<T, LoadError>,
+        marker: Option<RestoreMarker>,
+        load: impl FnOnce(Option<RestoreMarker>) -> Result<T, LoadError>,
     ) -> Result<T, LoadError> {
         let settings = self.config.settings_shared();
         let revert = self.change_sets(begin_revert).map_err(LoadError::OldFiles)?;
-        let result = if revert.is_some() && take_marker(&settings.dir) || had_marker {
-            load_marked(&settings, || load(true)).inspect_err(|_| {
+        let marker = revert.as_ref().and_then(|_| take_marker(&settings.dir)).or(marker);
+        let result = if marker.is_some() {
+            load_marked(&settings, || load(marker)).inspect_err(|_| {
                 log::warning(&format!(
                     "The restore has failed, and {BACKUP_MARK} was removed. To try again, create it again."
                 ));
             })
         } else {
-            load(false)
+            load(None)
         };
         if let Some(revert) = revert
             && let Err(error) = self.change_sets(|settings| end_revert(settings, &revert, result.is_ok()))
@@ -165,13 +173,13 @@ fn remove_data_files(settings: &Settings) -> io::Result<()> {
     data_files(settings, &settings.dir)?.iter().try_for_each(|name| fs::remove_file(settings.dir.join(name)))
 }
 
-/// Removes [`BACKUP_MARK`], and returns whether it was there. A marker that cannot be removed is ignored, because it
+/// Removes [`BACKUP_MARK`], and returns it if it was there. A marker that cannot be removed is ignored, because it
 /// would apply at every restart and undo the writes of any newer master.
-pub fn take_marker(dir: &Path) -> bool {
+pub fn take_marker(dir: &Path) -> Option<RestoreMarker> {
     let marker = dir.join(BACKUP_MARK);
-    if !marker.exists() {
-        return false;
-    }
+    let modified = marker.metadata().ok()?.modified().ok();
+    let age = modified.and_then(|time| time.elapsed().ok()).unwrap_or_default();
+    let created_ms = clock::steady_ms() - age.as_millis() as i64;
     let result = fs::remove_file(marker).and_then(|()| sync_dir(dir));
     log::warning(&match &result {
         Ok(()) => format!(
@@ -179,5 +187,5 @@ pub fn take_marker(dir: &Path) -> bool {
         ),
         Err(error) => format!("{BACKUP_MARK} is ignored, because it can't be removed: {}", strerror(error)),
     });
-    result.is_ok()
+    result.is_ok().then_some(RestoreMarker { created_ms })
 }

@@ -55,6 +55,7 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
         pool.adjust(settings.io_threads);
         let is_serving = || server.stalls.service() == node::ServiceLevel::Normal;
         server.replication.watched().inspect(|watched| watched.cron(is_serving()));
+        server.replication.expire_marker_if_confirmed();
         server.replication.start_full_sync_if_due();
         server.disk.start_scheduled_save();
         server.disk.save_restored(&settings);

@@ -2,7 +2,7 @@
 
 use commands::Loader;
 use config::Settings;
-use disk::LoadError;
+use disk::{LoadError, RestoreMarker};
 use node::Server;
 use persistence::storage::{Disk, Storage};
 use protocol::Slot;
@@ -14,22 +14,22 @@ use store::StartupFiles;
 use threads::SoleAccess;
 
 /// Loads the dataset. Meanwhile, clients get the error LOADING.
-pub fn load(server: &Arc<Server>, had_marker: bool) -> Result<(), LoadError> {
+pub fn load(server: &Arc<Server>, marker: Option<RestoreMarker>) -> Result<(), LoadError> {
     let settings = server.settings();
     let sole = server.data.loading().begin_alone(server.gate.enter_exclusive().proof());
-    let (files, is_marked) = server.disk.load_with_marker(had_marker, |is_marked| {
+    let (files, marker) = server.disk.load_with_marker(marker, |marker| {
         if settings.appendonly {
             make_aof_dir(&settings)?;
         }
-        let files = load_files(server, &sole, Disk::new("."), is_marked)?;
-        if is_marked {
+        let files = load_files(server, &sole, Disk::new("."), marker.is_some())?;
+        if marker.is_some() {
             require_restored_data(server)?;
         }
-        Ok((files, is_marked))
+        Ok((files, marker))
     })?;
     let is_other_shard = !server.replication.is_replica() && has_only_foreign_keys(server);
     let exclusive = server.gate.enter_exclusive();
-    server.replication.note_start(exclusive.proof(), &files, is_marked, is_other_shard);
+    server.replication.note_start(exclusive.proof(), &files, marker, is_other_shard);
     server.replication.watched().inspect(|watched| watched.loaded(exclusive.proof()));
     server.data.loading().end_alone(exclusive.proof(), sole);
     if let Some(cluster) = &server.cluster {

@@ -94,3 +94,10 @@ pub(super) fn keys_in(dir: &Path) -> Keys {
 pub(super) fn old_sets(dir: &Path) -> Vec<PathBuf> {
     entries(dir).into_iter().filter(|path| is_named(path, "replaced-data-")).collect()
 }
+
+/// Creates an empty file with the simulated time. The file system would give it the real time.
+pub(super) fn touch(path: &Path) {
+    fs::File::create(path)
+        .and_then(|file| file.set_modified(std::time::SystemTime::now()))
+        .expect("own files");
+}

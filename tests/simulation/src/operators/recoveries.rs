@@ -27,7 +27,7 @@ impl Operator<'_, '_> {
         let (_, before) = self.shard.heal("the shard is not ready");
         let marker = self.dir(node).join(BACKUP_MARK);
         self.shard.stop(node, Cause::Shutdown);
-        fs::write(&marker, "").expect("own files");
+        files::touch(&marker);
         self.fail_to_load(node);
         sleep(Duration::from_millis(ms));
         fs::remove_file(self.dir(node).join("dump.rdb")).expect("own files");
