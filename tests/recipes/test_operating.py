@@ -14,7 +14,18 @@ SSH = """#!/bin/sh
 class Cluster(GroupRecipe):
     def test_synchronous_replication_and_an_upgrade(self) -> None:
         nodes = list(self.cluster().values())
-        self.follow(*section("docs/tasks/sync-replication.md", "Enable synchronous replication"))
+        (enable,) = section("docs/tasks/sync-replication.md", "Enable synchronous replication")
+        change, check, show_status = enable.commands
+        self.must(change)
+        self.must(check)
+
+        # A synchronous shard fails over if a busy host stalls its master for a second, so any node may be a master.
+        def are_all_shards_protected() -> bool:
+            commands = (show_status.replace("10.0.0.1", node.host) for node in nodes)
+            return sum(not enable.missing_output(output) for output in map(self.must, commands, nodes)) == 3
+
+        wait_until("three masters show the manual's output", are_all_shards_protected)
+        self.record(enable)
 
         before = [self.info(node) for node in nodes]
         (self.programs / "ssh").write_text(SSH)

@@ -381,7 +381,7 @@ fn a_failover_after_a_crash_loses_no_write_that_the_replica_had() {
         (0..3).map(|n| Load::start(cluster.ports(), &format!("load{n}"), Acknowledged::ByReplica)).collect();
     loads.iter().for_each(|load| load.wait_for_more(300));
     cluster.nodes[0].kill();
-    let took = cluster.wait_promoted(3, NODE_TIMEOUT + Duration::from_secs(2));
+    let took = cluster.wait_promoted(3, SOON);
     println!("promoted after {took:?}");
     wait_until("the cluster is ok again", SOON, || {
         cluster.running().all(|node| node.info("cluster_state") == "ok")
@@ -400,7 +400,7 @@ fn a_failover_after_a_crash_loses_no_write_that_the_replica_had() {
     let load = Load::start(cluster.ports(), "again", Acknowledged::ByReplica);
     load.wait_for_more(100);
     cluster.nodes[3].kill();
-    cluster.wait_promoted(0, NODE_TIMEOUT + Duration::from_secs(2));
+    cluster.wait_promoted(0, SOON);
     cluster.nodes[3].restart();
     cluster.wait_ok();
     load.wait_for_more(100);
