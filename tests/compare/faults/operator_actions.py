@@ -12,11 +12,21 @@ from dataclasses import dataclass
 from enum import Enum
 from functools import partial
 from pathlib import Path
+from random import Random
 
 from faults import administration
 from faults.client import Client, ask
 from faults.deployment import MASTER_NAME, SERVER_PORT, address_of
-from faults.full_restart import LAST_WRITES, Start, Stop, describe_steps, perform_steps, wait_for_writes
+from faults.full_restart import (
+    LARGE_KEY_BYTES,
+    LARGE_KEYS,
+    LAST_WRITES,
+    Start,
+    Stop,
+    describe_steps,
+    perform_steps,
+    wait_for_writes,
+)
 from faults.host import CONFIG_FILE, Host
 from faults.schedule import Fault, Schedule
 from faults.stage import Stage
@@ -74,12 +84,18 @@ class DirectoryChange(OperatorAction):
         ]
         return "; ".join(parts)
 
+    @property
+    def loads_slowly(self) -> bool:
+        return any(start.load_seconds for start in self.starts)
+
     def prepare(self, stage: Stage) -> None:
         if self.change is Change.ROLLBACK:
             self._take_snapshots(stage)
         elif self.change is not Change.EMPTY:
             with _single_server(stage.mixed_program, _backup_of(stage.hosts[self.host])) as server:
                 server.call("SET", MARKER, 1)
+                for number in range(LARGE_KEYS if self.loads_slowly else 0):
+                    server.call("SET", f"{MARKER}{number}", Random(number).randbytes(LARGE_KEY_BYTES))
                 server.call("SAVE")
         if self.changes_roles:
             _fail_over(stage)

@@ -25,11 +25,14 @@ _ROLLBACK = DirectoryChange(
     starts=(Start("a0"), Start("a1")),
     changes_roles=True,
 )
+_SLOW_RESTORE = replace(_FIRST_IMPORT, change=Change.DUMP, starts=(Start("a0", load_seconds=5),))
 QUICK = [
     # An empty replica must not replace the first import.
     Schedule(Deployment(False, 1, 5, Persistence.RDB, is_unused=True), ((0, _FIRST_IMPORT),)),
     # Two nodes that go back to their former roles must not end as replicas of each other.
     Schedule(Deployment(True, 1, 3, Persistence.EVERYSEC, other_replicas=0), ((0, _ROLLBACK),)),
+    # A replica must not replace a master that loads a dump after a clean stop.
+    Schedule(Deployment(True, 1, 10, Persistence.RDB, other_replicas=0), ((0, _SLOW_RESTORE),)),
 ]
 
 

@@ -51,7 +51,7 @@ def operator_measures(deployment: Deployment, action: OperatorAction, is_balas: 
         promises = []
     else:
         promises = [_never("restored files discarded", _discarded_restores)]
-    if deployment.is_unused:
+    if deployment.is_unused or (isinstance(action, DirectoryChange) and action.loads_slowly):
         hosts = deployment.shards[0].hosts
         promises += [_never("hosts without the dump", lambda outcome: len(hosts) - len(outcome.operator.holders))]
     return rows + promises if is_balas else rows
