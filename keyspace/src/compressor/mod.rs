@@ -132,7 +132,7 @@ impl Compression {
         let codec = self.codec.load();
         let is_converted = match string.as_compressed() {
             Some(compressed) => codec.dictionary.has_compressed(compressed),
-            None => codec.skips(string.len()) || string.as_plain().is_none(),
+            None => codec.skips(string.len()),
         };
         (!is_converted).then_some(string)
     }

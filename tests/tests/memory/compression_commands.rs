@@ -115,6 +115,21 @@ fn a_string_stays_plain_between_frequent_edits() {
 }
 
 #[test]
+fn a_string_that_is_edited_while_a_reply_shares_it_is_compressed_again() {
+    let server = Server::start(Kind::Balas, &[ON]);
+    let mut client = server.client();
+    client.call_line("SETBIT k 480000 1");
+    // The replies exceed the socket's buffers, so some still refer to the string during the last edit.
+    let lines = [&["SETBIT k 1 1"][..], &["GET k"; 300], &["SETBIT k 2 1", "SET done 1"]].concat();
+    client.send_all(&Vec::from_iter(lines.into_iter().map(split_line)));
+    wait_until("the edits have run", SOON, || server.ask_line("EXISTS done") == "1");
+    wait_until("the string is compressed", SOON, || {
+        server.call(&["MEMORY", "USAGE", "k"]).as_i64() < Some(10_000)
+    });
+    assert_eq!(server.ask_line("BITCOUNT k"), "3");
+}
+
+#[test]
 fn edited_strings_stay_plain_in_part_of_the_free_memory() {
     let server = Server::start(Kind::Balas, &CACHE);
     let (mut client, keys) = (server.client(), Vec::from_iter((0..100).map(key)));
