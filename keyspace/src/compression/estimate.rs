@@ -8,6 +8,8 @@ use std::convert::Infallible;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 const MEASURED_BYTES: usize = 48 << 20;
+/// The typical memory that compression itself needs on a node: the dictionary, and an encoder with its tables and buffer.
+const NODE_OVERHEAD_BYTES: u64 = 224 << 10;
 
 /// Measures strings exactly as a server with this dictionary would store them.
 pub struct SizeMeter(Codec);
@@ -71,7 +73,7 @@ impl<T> Reservoir<T> {
 
 /// What an [`Estimator`] knows about a string before it is read.
 #[derive(Clone, Copy)]
-pub struct SampledString {
+pub struct StringMetadata {
     pub key_len: usize,
     pub expires: bool,
     /// The approximate size of the string in bytes.
@@ -80,7 +82,7 @@ pub struct SampledString {
     pub weight: f64,
 }
 
-impl SampledString {
+impl StringMetadata {
     fn weighted_bytes(self) -> f64 {
         self.weight * self.bytes as f64
     }
@@ -90,7 +92,7 @@ impl SampledString {
 /// measures it on a second sample weighted by size. `T` is either a string or a handle for reading one later.
 pub struct Estimator<T> {
     training: Reservoir<T>,
-    measured: Reservoir<(SampledString, T)>,
+    measured: Reservoir<(StringMetadata, T)>,
     total_bytes: f64,
 }
 
@@ -106,16 +108,19 @@ impl<T> Default for Estimator<T> {
 
 impl<T> Estimator<T> {
     /// Considers a string for both samples. `id` must be unique to its key.
-    pub fn add(&mut self, id: impl Hash, string: SampledString, item: impl Fn() -> T) {
+    pub fn add(&mut self, id: impl Hash, string: StringMetadata, item: impl Fn() -> T) {
         self.total_bytes += string.weighted_bytes();
         self.training.add((&id, 0), string.weight, string.bytes, &item);
         self.measured.add((&id, 1), string.weighted_bytes(), string.bytes, || (string, item()));
     }
 
-    /// Returns the estimated savings in bytes. `read` receives a list of items and a callback, and must call the
-    /// callback with each item's index and string, in any order. Skipped items count as saving nothing.
+    /// Returns the estimated net savings in bytes if the strings are stored on this many `nodes`.
+    ///
+    /// `read` receives a list of items and a callback, and must call the callback with each item's index and string, in
+    /// any order. Skipped items count as saving nothing.
     pub fn read_saved_bytes<E>(
         &self,
+        nodes: usize,
         mut read: impl FnMut(&[&T], &mut dyn FnMut(usize, &[u8])) -> Result<(), E>,
     ) -> Result<u64, E> {
         let mut texts = BTreeMap::new();
@@ -126,28 +131,29 @@ impl<T> Estimator<T> {
         let (strings, items): (Vec<_>, Vec<_>) =
             self.measured.items().map(|(string, item)| (*string, item)).unzip();
         let keys_like =
-            |string: SampledString| string.weight / self.measured.probability(string.weighted_bytes());
+            |string: StringMetadata| string.weight / self.measured.probability(string.weighted_bytes());
         read(&items, &mut |index, text| {
-            let string @ SampledString { key_len, expires, .. } = strings[index];
+            let string @ StringMetadata { key_len, expires, .. } = strings[index];
             let plain_bytes = KeyLayout { key_len, expires }.memory_bytes(text.len());
             saved_bytes +=
                 keys_like(string) * (plain_bytes - meter.memory_bytes(key_len, expires, text)) as f64;
         })?;
         // The total size of all strings is known, so apply the sample's savings ratio to that total.
         let sampled_bytes: f64 = strings.iter().map(|string| keys_like(*string) * string.bytes as f64).sum();
-        Ok((saved_bytes * self.total_bytes / sampled_bytes.max(1.0)) as u64)
+        let gross_bytes = (saved_bytes * self.total_bytes / sampled_bytes.max(1.0)) as u64;
+        Ok(gross_bytes.saturating_sub(nodes as u64 * NODE_OVERHEAD_BYTES))
     }
 }
 
 impl Estimator<Vec<u8>> {
     pub fn add_text(&mut self, id: impl Hash, key_len: usize, expires: bool, text: &[u8]) {
         let bytes = KeyLayout { key_len, expires }.memory_bytes(text.len());
-        self.add(id, SampledString { key_len, expires, bytes, weight: 1.0 }, || text.to_vec());
+        self.add(id, StringMetadata { key_len, expires, bytes, weight: 1.0 }, || text.to_vec());
     }
 
-    /// Returns the estimated savings in bytes.
-    pub fn saved_bytes(&self) -> u64 {
-        let Ok(bytes) = self.read_saved_bytes::<Infallible>(|texts, take| {
+    /// Returns the estimated net savings in bytes if the strings are stored on this many `nodes`.
+    pub fn saved_bytes(&self, nodes: usize) -> u64 {
+        let Ok(bytes) = self.read_saved_bytes::<Infallible>(nodes, |texts, take| {
             texts.iter().enumerate().for_each(|(index, text)| take(index, text));
             Ok(())
         });

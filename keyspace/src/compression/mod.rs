@@ -19,7 +19,7 @@ mod train;
 
 pub use crate::compressor::{Compression, for_each_block};
 pub use crate::dictionary::{Compressed, CompressedString, CompressionTotals, DictionaryContent, LENGTHS};
-pub use estimate::{Estimator, Reservoir, SampledString, SizeMeter};
+pub use estimate::{Estimator, Reservoir, SizeMeter, StringMetadata};
 pub use pass::{RecompressionPass, convert_key};
 pub use train::{TRAINING_BYTES, train};
 

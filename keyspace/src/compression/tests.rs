@@ -265,7 +265,7 @@ fn the_estimate_is_what_a_keyspace_needs() {
         estimator.add_text(&key, key.len(), false, &text);
         plain_bytes += crate::entry::string_memory_bytes(text.len(), key.len(), false);
     }
-    let (estimated, real) = (plain_bytes - estimator.saved_bytes() as usize, memory_bytes(&trained()));
+    let (estimated, real) = (plain_bytes - estimator.saved_bytes(0) as usize, memory_bytes(&trained()));
     assert!(estimated.abs_diff(real) < real / 10, "{estimated} for {real}");
 }
 

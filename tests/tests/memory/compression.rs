@@ -282,7 +282,7 @@ fn balas_memory_estimates_the_saving() {
             (server.ask(&["OBJECT", "FREQ", &key(0)]), server.info_number("keyspace_hits"));
         let estimates = [server.address(), server.dir.file("dump.rdb")]
             .map(|source| metric(&source, "possible_saving_bytes"));
-        assert!(estimates.iter().all(|bytes| (300_000..400_000).contains(bytes)), "{estimates:?}");
+        assert!(estimates.iter().all(|bytes| (70_000..170_000).contains(bytes)), "{estimates:?}");
         if kind == Kind::Balas {
             assert_eq!(server.info_number("keyspace_hits"), hits);
             assert_eq!(server.ask(&["OBJECT", "FREQ", &key(0)]), frequency);
@@ -293,7 +293,8 @@ fn balas_memory_estimates_the_saving() {
             );
             server.ok(&["CONFIG", "SET", "value-compression", "yes"]);
             wait_until_compressed(&server, 100);
-            assert!(metric(&server.address(), "saved_bytes").abs_diff(estimates[0]) < 40_000);
+            let overhead_bytes = metric(&server.address(), "saved_bytes") - estimates[0];
+            assert!(overhead_bytes.abs_diff(224 << 10) < 40_000, "{overhead_bytes}");
             assert_eq!(metric(&server.address(), "possible_saving_bytes"), 0);
         }
     }

@@ -43,6 +43,9 @@ pub(super) fn measure(args: &Memory) -> Result<Report, Error> {
         })?;
     }
     let method = "Every key was counted, including keys that have since expired. Sizes are estimates of what Balas would use.";
-    let compression = Compression { saved_bytes: 0, possible_saving_bytes: Some(estimator.saved_bytes()) };
+    let compression = Compression {
+        saved_bytes: 0,
+        possible_saving_bytes: Some(estimator.saved_bytes(archive.files.len())),
+    };
     Ok(Report { notes: vec![archive.description(), method.to_owned()], compression, ..tally.finish(Some(0)) })
 }

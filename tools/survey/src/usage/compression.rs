@@ -2,7 +2,7 @@
 
 use super::sums::Key;
 use client::{Address, Auth, Client, ClientError, Info, Value};
-use keyspace::compression::{Estimator, LENGTHS, SampledString};
+use keyspace::compression::{Estimator, LENGTHS, StringMetadata};
 
 /// A key that uses more memory than this cannot have a length within [`LENGTHS`].
 const MAX_KEY_BYTES: u64 = 2 * *LENGTHS.end() as u64;
@@ -31,7 +31,7 @@ impl StringSample {
         }
         let (database, bytes) = (key.database, key.bytes as usize);
         let string =
-            SampledString { key_len: key.name.len(), expires: key.has_expiry, bytes, weight: key.weight };
+            StringMetadata { key_len: key.name.len(), expires: key.has_expiry, bytes, weight: key.weight };
         let drawn = || SampledKeyRef { name: key.name.into(), database, source: key.source.into(), bytes };
         self.0.add((database, key.name), string, drawn);
     }
@@ -44,10 +44,10 @@ impl StringSample {
         auth: &Auth,
         hits: &mut u64,
     ) -> Result<u64, ClientError> {
-        self.0.read_saved_bytes(|keys, take| {
-            for (address, info) in
-                nodes.iter().filter(|(_, info)| info.number("compression_enabled") != Some(1))
-            {
+        let uncompressed =
+            Vec::from_iter(nodes.iter().filter(|(_, info)| info.number("compression_enabled") != Some(1)));
+        self.0.read_saved_bytes(uncompressed.len(), |keys, take| {
+            for (address, info) in &uncompressed {
                 let source = client::printable(address.to_string());
                 let mut own =
                     Vec::from_iter(keys.iter().copied().enumerate().filter(|(_, key)| key.source == source));
