@@ -15,6 +15,10 @@ const MIN_REST_MS: i64 = 1000;
 const MAX_REVIEW_REST_MS: i64 = 10_000;
 /// With fewer than `keys / FEW_CHANGES_DIVISOR` changes, the pause is multiplied by this value.
 const FEW_CHANGES_DIVISOR: u64 = 8;
+/// Otherwise, the pause is multiplied by this value unless the memory per key has grown by `1 / KEY_GROWTH_DIVISOR`.
+/// Values that the dictionary does not suit cause such growth.
+const STEADY_REST_FACTOR: i64 = 4;
+const KEY_GROWTH_DIVISOR: u64 = 32;
 /// The age at which a dictionary is replaced, so that it does not retain fragments of deleted values.
 const MAX_AGE_MS: i64 = 24 * 3600 * 1000;
 
@@ -35,6 +39,10 @@ impl Metrics {
 
     pub(super) fn is_over_limit(&self) -> bool {
         self.used_bytes > self.limit_bytes
+    }
+
+    fn bytes_per_key(&self) -> u64 {
+        self.used_bytes / self.keys.max(1) as u64
     }
 }
 
@@ -70,13 +78,24 @@ impl Schedule {
         now.changes.abs_diff(self.last.changes).max(now.keys.abs_diff(self.last.keys) as u64)
     }
 
+    /// Returns the multiplier for the pause between reviews, which is higher if a review is unlikely to help.
+    fn rest_factor(&self, now: &Metrics) -> i64 {
+        let reviewed_bytes = self.last.bytes_per_key();
+        if self.changes(now) < now.keys as u64 / FEW_CHANGES_DIVISOR {
+            FEW_CHANGES_DIVISOR as i64
+        } else if now.bytes_per_key() <= reviewed_bytes + reviewed_bytes / KEY_GROWTH_DIVISOR {
+            STEADY_REST_FACTOR
+        } else {
+            1
+        }
+    }
+
     /// Returns the kind of review that is due.
     pub(super) fn due(&self, now: &Metrics) -> Option<DictionaryPreference> {
         if now.now_ms >= self.renew_at_ms {
             return Some(DictionaryPreference::New);
         }
-        let are_few = self.changes(now) < now.keys as u64 / FEW_CHANGES_DIVISOR;
-        let rest_ms = self.rest_ms * if are_few { FEW_CHANGES_DIVISOR as i64 } else { 1 };
+        let rest_ms = self.rest_ms * self.rest_factor(now);
         let has_rested = self.has_changed(now) && now.now_ms >= self.last.now_ms + rest_ms;
         (has_rested || self.is_outgrown(now)).then_some(DictionaryPreference::Current)
     }
@@ -133,8 +152,14 @@ mod tests {
     #[test]
     fn a_full_cache_is_reviewed_after_a_rest() {
         let is_due = |now_ms, changes| due(Metrics { now_ms, changes, ..REVIEWED }).is_some();
-        assert_eq!([is_due(5999, 100), is_due(6000, 100)], [false, true]);
+        assert_eq!([is_due(23_999, 100), is_due(24_000, 100)], [false, true]);
         assert_eq!([is_due(47_999, 99), is_due(48_000, 1)], [false, true]);
+    }
+
+    #[test]
+    fn a_full_cache_is_reviewed_sooner_if_fewer_keys_fit() {
+        let is_due = |now_ms| due(Metrics { now_ms, changes: 100, keys: 500, ..REVIEWED }).is_some();
+        assert_eq!([is_due(5999), is_due(6000)], [false, true]);
     }
 
     #[test]
