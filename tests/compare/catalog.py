@@ -12,6 +12,7 @@ from clients import (
     Changer,
     HotKeys,
     Idlers,
+    Reader,
     Scripts,
     Searcher,
     Sessions,
@@ -148,5 +149,10 @@ QUICK = [
         Data(STRING, Layout(100, 1, 100)),
         Settings(appendfsync="everysec", has_replica=True),
         events=(Restart(is_of_replica=False), BrokenLink()),
+    ),
+    Scenario(
+        Data(STRING, Layout(300, 1, 12_000), is_compressible=True),
+        Settings(MemoryLimit("allkeys-lru"), has_compression=True),
+        (Adder(share=0.02, depth=1), Changer(share=1, depth=1), Reader(share=0.5, depth=16)),
     ),
 ]

@@ -62,6 +62,7 @@ class Settings:
     others: tuple[str, ...] = ()
     # With any, the server has a single core, and shares it with so many busy processes.
     competitors: int = 0
+    has_compression: bool = False
 
     @staticmethod
     def draw(rng: Random, data: Data, tables: Tables) -> "Settings":
@@ -91,6 +92,8 @@ class Settings:
         parts = [str(self.limit or "no maxmemory"), aof, f"io-threads {self.io_threads}", mode]
         if self.competitors:
             parts.append(f"one core, shared with {self.competitors} busy processes")
+        if self.has_compression:
+            parts.append("value-compression in Balas")
         return "; ".join(parts + self._plain_directives())
 
     def directives(self, is_balas: bool) -> list[str]:
@@ -102,6 +105,8 @@ class Settings:
             lines += ["appendonly yes", "appendfsync no"]
         if self.is_cluster:
             lines.append("cluster-enabled yes")
+        if self.has_compression and is_balas:
+            lines.append("value-compression yes")
         return lines
 
     def _stock_io_threads(self) -> int:
