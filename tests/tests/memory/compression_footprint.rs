@@ -2,7 +2,7 @@
 //!
 //! `BALAS_COMPRESSION_SEED` selects the random dataset, and `BALAS_COMPRESSION_MB` sets its uncompressed size.
 
-use super::compression::{DEBUG, ON, balas, key, record, wait_until_compressed};
+use super::compression::{DEBUG, ON, balas, key, record, wait_until_compressed, write};
 use balas_tests::operate::wait_for;
 use balas_tests::output::assert_output;
 use balas_tests::server::{Kind, Server};
@@ -180,4 +180,39 @@ fn the_dictionary_travels_in_an_aof_that_stock_servers_can_load() {
         server.restart_with(&[ON]);
         assert_eq!(footprint(&server), expected, "{preamble:?}");
     }
+}
+
+#[test]
+fn replace_measures_with_the_dictionary_that_the_target_will_use() {
+    // Half of the keys have one of ten layouts that a small sample misses.
+    let source = Server::start(Kind::Balas, &SETTINGS[1..]);
+    let mut client = source.client();
+    write(&mut client, 0, 0..500);
+    (10..20).for_each(|kind| write(&mut client, kind, kind * 50..(kind + 1) * 50));
+    source.ok(&["SAVE"]);
+    let file = source.dir.file("dump.rdb");
+
+    let target = Server::start(Kind::Balas, &SETTINGS[1..]);
+    write(&mut target.client(), 99, 0..64);
+    target.ok(&["SET", "kept", &record(99, 0)]);
+    let limit = (counted_bytes(&target) + (2 << 20)).to_string();
+    target.ok(&["CONFIG", "SET", "value-compression", "yes", "maxmemory", &limit]);
+    wait_until_compressed(&target, 65);
+    let replace =
+        |more: &[&str]| balas(&[&["restore", &file, &target.address(), "--replace", "--yes"], more].concat());
+    let matching = ["--match", "{06S}:*"];
+    assert_output(replace(&matching), 1, "free (maxmemory)");
+    target.ok(&["ACL", "SETUSER", "default", "-restore-state|dictionary"]);
+    assert_output(replace(&[]), 1, "free (maxmemory)");
+    assert_eq!(target.ask_line("DBSIZE"), "65");
+
+    target.ok(&["ACL", "SETUSER", "default", "+@all"]);
+    assert_output(replace(&[]), 0, "The restore is complete");
+    // The target's dictionary now suits the backup.
+    target.ok(&["CONFIG", "SET", "maxmemory", "5mb"]);
+    target.ok(&["SET", "kept", "value"]);
+    assert_output(replace(&matching), 0, "The restore is complete");
+
+    target.ok(&["ACL", "SETUSER", "default", "resetkeys", "%W~*"]);
+    assert!(target.call(&["RESTORE-STATE", "DICTIONARY"]).is_error());
 }

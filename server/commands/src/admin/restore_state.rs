@@ -74,11 +74,15 @@ fn set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn dictionary(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let data = &cx.server.data;
+    let Some(encoded) = args.next_opt() else {
+        cx.reply.bulk(&data.keyspace().compression().dictionary().unwrap_or_default().encode());
+        return Ok(());
+    };
+    args.finish()?;
     if !data.restore().is_claimed_by(cx.session.id()) {
         return Err(NOT_CLAIMED);
     }
-    let dictionary =
-        DictionaryContent::decode(args.bytes()?).ok_or(ReplyError::fixed("ERR Invalid dictionary"))?;
+    let dictionary = DictionaryContent::decode(encoded).ok_or(ReplyError::fixed("ERR Invalid dictionary"))?;
     data.restore().note_dictionary();
     data.keyspace().compression().set_dictionary(dictionary);
     cx.reply.ok();
@@ -146,8 +150,8 @@ fn restore_state_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
             "    Locks out other restores, and lets this connection exceed maxmemory instead of evicting.",
             "SET <note>",
             "    Marks the dataset as being restored, after CLAIM.",
-            "DICTIONARY <dictionary>",
-            "    Sets the dictionary of value-compression for the restored keys, after CLAIM.",
+            "DICTIONARY [<dictionary>]",
+            "    Returns the dictionary of value-compression, or sets it for the restored keys, after CLAIM.",
             "END",
             "    Ends or abandons the restore, and saves the dataset if the settings require it.",
         ],
@@ -174,12 +178,13 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .summary("Marks the dataset as being restored.")
         .complexity("O(1)")
         .syntax("note"),
-    row::server("dictionary", 3, flags!(ADMIN | NOSCRIPT), dictionary)
-        .all_keys(key!(UPDATE))
+    row::server("dictionary", -2, flags!(ADMIN | NOSCRIPT), dictionary)
+        // A dictionary contains fragments of values.
+        .all_keys(key!(ACCESS | UPDATE))
         .since("8.2.0")
-        .summary("Sets the compression dictionary for a restore.")
+        .summary("Returns the compression dictionary, or sets it for a restore.")
         .complexity("O(1)")
-        .syntax("dictionary"),
+        .syntax("[dictionary]"),
     row::server("end", 2, flags!(WRITE | ADMIN | NOSCRIPT | EXCLUSIVE), end)
         .all_keys(key!(UPDATE))
         .since("8.2.0")

@@ -13,6 +13,8 @@ use survey::Error;
 /// The total size of the training samples across all masters. Each master gets at least `MIN_SAMPLE_BYTES`.
 const SAMPLES_BYTES: usize = 64 << 20;
 const MIN_SAMPLE_BYTES: usize = 1 << 20;
+/// A quarter of the sample of Balas 0.4.0, so that a master is very likely to train a better dictionary.
+const WEAK_SAMPLE_BYTES: usize = 256 << 10;
 
 /// The memory usage of the compressible strings that will be restored to one master.
 #[derive(Clone, Default)]
@@ -58,36 +60,87 @@ pub(super) enum DictionaryCandidates {
     SavedAndTrained,
 }
 
-fn train_dictionaries(masters: &[&Master], job: &RestoreJob) -> Result<Vec<DictionaryContent>, Error> {
-    let sample_bytes = (SAMPLES_BYTES / masters.len().max(1)).clamp(MIN_SAMPLE_BYTES, TRAINING_BYTES);
-    let mut samples = Vec::from_iter(masters.iter().map(|_| Reservoir::new(sample_bytes)));
-    for_each_string(masters, job, |master, key, text| {
-        samples[master].add((key.db, &key.raw.key), 1.0, text.len(), || text.to_vec());
-    })?;
-    Ok(samples.iter().map(|sample| train(sample.items())).collect())
+/// Where the dictionary comes from that a master compresses the restored strings with.
+pub(super) enum DictionarySource {
+    /// This tool sends the best candidate.
+    Tool,
+    /// The master keeps this dictionary, along with some of its keys.
+    Kept(DictionaryContent),
+    /// The master trains a dictionary that cannot be known in advance.
+    Unknown,
 }
 
-/// Compresses every string with each candidate. Returns the best result for each master, or `None` without any candidate.
+impl DictionarySource {
+    pub(super) fn ask(master: &mut Master, keeps_keys: bool) -> Result<DictionarySource, Error> {
+        if !master.has_state() {
+            return Ok(DictionarySource::Unknown);
+        }
+        let current = match master.client.request(&["RESTORE-STATE", "DICTIONARY"]) {
+            Err(error) if error.cause.is_unavailable() => None,
+            reply => reply?.bytes().and_then(DictionaryContent::decode),
+        };
+        Ok(match current {
+            Some(_) if !keeps_keys => DictionarySource::Tool,
+            Some(current) if current != DictionaryContent::default() => DictionarySource::Kept(current),
+            _ => DictionarySource::Unknown,
+        })
+    }
+}
+
+/// Trains a dictionary for each master whose sample size is not `None`.
+fn train_dictionaries(
+    masters: &[&Master],
+    sample_sizes: &[Option<usize>],
+    job: &RestoreJob,
+) -> Result<Vec<Option<DictionaryContent>>, Error> {
+    let mut samples = Vec::from_iter(sample_sizes.iter().map(|bytes| bytes.map(Reservoir::new)));
+    for_each_string(masters, job, |master, key, text| {
+        if let Some(sample) = &mut samples[master] {
+            sample.add((key.db, &key.raw.key), 1.0, text.len(), || text.to_vec());
+        }
+    })?;
+    Ok(samples.iter().map(|sample| Some(train(sample.as_ref()?.items()))).collect())
+}
+
+/// Compresses every string with each candidate. Returns the best result for each master, or `None` without a new candidate.
 pub(super) fn measure(
-    target: &Target,
+    target: &mut Target,
     job: &RestoreJob,
     candidates: DictionaryCandidates,
+    source_of: impl Fn(&mut Master) -> Result<DictionarySource, Error>,
 ) -> Result<Option<CompressedSizesByMaster>, Error> {
     let trains = candidates == DictionaryCandidates::SavedAndTrained;
-    let has_candidate =
-        |master: &&Master| is_enabled(master) && (trains || saved_dictionary(master, job).is_some());
-    let masters = Vec::from_iter(target.masters.iter().filter(has_candidate));
-    if masters.is_empty() {
+    let enabled = Vec::from_iter(target.masters.iter_mut().filter(|master| is_enabled(master)));
+    let full_sample_bytes = (SAMPLES_BYTES / enabled.len().max(1)).clamp(MIN_SAMPLE_BYTES, TRAINING_BYTES);
+    let mut masters = Vec::new();
+    let mut existing = Vec::new();
+    let mut sample_sizes = Vec::new();
+    for master in enabled {
+        let (dictionary, sample_bytes) = match source_of(master)? {
+            DictionarySource::Tool => (saved_dictionary(master, job).cloned(), Some(full_sample_bytes)),
+            DictionarySource::Kept(dictionary) => (Some(dictionary), None),
+            DictionarySource::Unknown => (None, Some(WEAK_SAMPLE_BYTES)),
+        };
+        masters.push(&*master);
+        existing.push(dictionary);
+        sample_sizes.push(sample_bytes);
+    }
+    let has_new_candidate =
+        if trains { sample_sizes.iter().any(Option::is_some) } else { existing.iter().any(Option::is_some) };
+    if !has_new_candidate {
         return Ok(None);
     }
-    let mut trained = if trains { train_dictionaries(&masters, job)? } else { Vec::new() }.into_iter();
+    let trained =
+        if trains { train_dictionaries(&masters, &sample_sizes, job)? } else { vec![None; masters.len()] };
     let candidate = |dictionary: DictionaryContent| {
         (SizeMeter::new(dictionary.clone()), CompressedSizes { dictionary, ..CompressedSizes::default() })
     };
-    let mut candidates = Vec::from_iter(masters.iter().map(|master| {
-        let saved = saved_dictionary(master, job).cloned();
-        Vec::from_iter(saved.into_iter().chain(trained.next()).map(candidate))
-    }));
+    let mut candidates = Vec::from_iter(
+        existing
+            .into_iter()
+            .zip(trained)
+            .map(|(existing, trained)| Vec::from_iter(existing.into_iter().chain(trained).map(candidate))),
+    );
     for_each_string(&masters, job, |master, key, text| {
         let plain_bytes = Entry::new(&key.raw.key, NewValue::Plain(text), None).memory_bytes();
         let expires = key.raw.expire_at_ms.is_some();
@@ -129,7 +182,7 @@ pub(super) fn send_dictionaries(target: &mut Target, job: &RestoreJob) -> Result
         let measured = room.measurements.of(master).map(|measured| &measured.dictionary);
         let Some(dictionary) = measured.or_else(|| saved_dictionary(master, job)) else { continue };
         match master.client.request(&[&b"RESTORE-STATE"[..], b"DICTIONARY", &dictionary.encode()]) {
-            // Older releases lack this subcommand, and train their own dictionary.
+            // The master trains its own. The memory check has allowed for that, as `DictionarySource::Unknown`.
             Err(error) if error.cause.is_unavailable() => {}
             reply => drop(reply?),
         }

@@ -2,7 +2,7 @@
 
 use super::changes::RestoreChanges;
 use super::checkpoint::Checkpoint;
-use super::compression::{CompressedSizesByMaster, DictionaryCandidates};
+use super::compression::{CompressedSizesByMaster, DictionaryCandidates, DictionarySource};
 use super::large::BUFFERED_BYTES_MAX;
 use super::target::{Master, Target};
 use super::{ExistingKeysPolicy, RestoreJob, compression, index_size};
@@ -72,7 +72,7 @@ pub(super) fn check(
         find_room(target, job, changes, &indexes, CompressedSizesByMaster::default(), is_unchecked);
     for candidates in [DictionaryCandidates::Saved, DictionaryCandidates::SavedAndTrained] {
         if matches!(room, Err(Error::Usage(_)))
-            && let Some(measurements) = compression::measure(target, job, candidates)?
+            && let Some(measurements) = measure_compressed(target, job, changes, candidates)?
         {
             // Reconnect for fresh INFO, because measuring can take a long time.
             target.reconnect()?;
@@ -80,6 +80,33 @@ pub(super) fn check(
         }
     }
     room
+}
+
+fn measure_compressed(
+    target: &mut Target,
+    job: &RestoreJob,
+    changes: &RestoreChanges,
+    candidates: DictionaryCandidates,
+) -> Result<Option<CompressedSizesByMaster>, Error> {
+    let has_checkpoint = Checkpoint::in_key(target)?.is_some();
+    let loses_keys = |master: &Master| {
+        (job.empties(master) && master.info.keys() > 0) || changes.census.of(master.slots.numbers()).keys > 0
+    };
+    let deletes_keys = job.mode == ExistingKeysPolicy::Replace && target.masters.iter().any(loses_keys);
+    compression::measure(target, job, candidates, |master| {
+        if !deletes_keys {
+            // An attempt deletes nothing, so assume that a master's own dictionary would be as good as ours.
+            return Ok(DictionarySource::Tool);
+        }
+        let keeps_keys = keeps_keys(master, job, changes, has_checkpoint);
+        DictionarySource::ask(master, keeps_keys)
+    })
+}
+
+/// Whether any of the master's existing keys remain after the restore. The checkpoint key does not count.
+fn keeps_keys(master: &Master, job: &RestoreJob, changes: &RestoreChanges, has_checkpoint: bool) -> bool {
+    let checkpoints = u64::from(has_checkpoint && master.slots.contains(Slot::of(CHECKPOINT_KEY)));
+    !job.empties(master) && master.info.keys() > changes.census.of(master.slots.numbers()).keys + checkpoints
 }
 
 /// Fails with [`Error::Usage`] if a master lacks memory. `indexes` has the sizes of the search indexes by slot.
@@ -100,9 +127,8 @@ fn find_room(
     };
     for master in &mut target.masters {
         let (name, limit) = lowest_limit(&master.info, &LIMITS).unwrap_or(("", u64::MAX));
-        let checkpoints = u64::from(has_checkpoint && master.slots.contains(Slot::of(CHECKPOINT_KEY)));
         let lost_keys = changes.census.of(master.slots.numbers()).keys;
-        let keeps_keys = !job.empties(master) && master.info.keys() > lost_keys + checkpoints;
+        let keeps_keys = keeps_keys(master, job, changes, has_checkpoint);
         // Balas reports a key's memory without allocator rounding, so measure the replacement keys the same way.
         let is_rounded = !keeps_keys || lost_keys == 0 || master.recipient != Recipient::Balas;
         let slots = Vec::from_iter(master.slots.iter().map(|slot| &job.contents.slots[slot.index()]));
