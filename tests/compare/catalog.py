@@ -152,7 +152,7 @@ QUICK = [
     ),
     Scenario(
         Data(STRING, Layout(300, 1, 12_000), is_compressible=True),
-        Settings(MemoryLimit("allkeys-lru"), has_compression=True),
-        (Adder(share=0.02, depth=1), Changer(share=1, depth=1), Reader(share=0.5, depth=16)),
+        Settings(MemoryLimit("allkeys-lru", room_share=0.05), has_compression=True),
+        (Adder(share=0.15, depth=1), Changer(share=1, depth=1), Reader(share=0.5, depth=16)),
     ),
 ]
