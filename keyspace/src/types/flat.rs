@@ -1,13 +1,16 @@
 //! The records of a small set or hash, stored contiguously in insertion order.
 //!
 //! ```text
-//!  │ count │ record │ record │ …                       the count is a varint
+//!  │ prefix │ record │ record │ …                      a varint: 2 × count, plus 1 if reported as `hashtable`
 //!  record  │ header of each part │ data of each part │  set: member · hash: name, value
 //! ```
 //!
 //! Headers and data are encoded as in a [`chunk`](super::chunk). This encoding is reported as `listpack`, and is
 //! converted to a listpack in RDB files. Sets and hashes are never read backward, so it omits each element's trailing
 //! length.
+//!
+//! In Redis, one long element turns a listpack into a `hashtable` for good. Here, it only changes how the records are
+//! [reported](FlatRecords::reports_hashtable) and saved, until they [need a table](FlatRecords::needs_table).
 //!
 //! **Invariant:** the canonical text of an `i64` is stored as an integer, so equal keys have equal bytes.
 
@@ -21,6 +24,10 @@ use std::ops::Range;
 
 /// The maximum number of extra bytes that an element needs in a listpack.
 const LISTPACK_EXTRA_BYTES: usize = 6;
+/// The maximum number of records that are reported as `hashtable`. With twice as many, a lookup is slower than in Redis.
+const HASHTABLE_MAX_RECORDS: usize = 32;
+/// Their maximum size. Larger ones would save less than a tenth of a table's memory, and be slower to change.
+const HASHTABLE_MAX_BYTES: usize = 2048;
 
 /// Records with `PARTS` parts. The first part is the key.
 #[derive(Clone, Debug)]
@@ -58,7 +65,7 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
         let count = pack.len() / PARTS;
         // The flat encoding of an element is never longer than its listpack encoding.
         let mut bytes = vec![0; pack.byte_len()];
-        let mut len = write_varint(&mut bytes, count as u64);
+        let mut len = write_varint(&mut bytes, prefix_of(count, false));
         let mut elements = pack.iter();
         for _ in 0..count {
             let mut record = [Element::Int(0); PARTS];
@@ -92,9 +99,34 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
         listpack::EMPTY_BYTES + self.bytes.len() + self.len() * PARTS * LISTPACK_EXTRA_BYTES
     }
 
-    /// Whether the records can grow by `extra_bytes`, and still be saved as a listpack.
-    pub(super) fn has_room_for(&self, extra_bytes: usize) -> bool {
-        self.max_listpack_bytes().saturating_add(extra_bytes) <= MAX_SAFE_BYTES
+    /// Whether the records have ever had an element that is too long for a listpack. If so, OBJECT ENCODING reports
+    /// `hashtable`, and they are saved like a table.
+    #[inline]
+    pub(super) fn reports_hashtable(&self) -> bool {
+        self.bytes[0] & 1 == 1
+    }
+
+    /// Prepares for new elements of `extra_bytes` in total, of which the longest has `longest` bytes. `max_value_bytes`
+    /// is the configured limit for listpacks. Returns `false` if the caller must convert to a table first.
+    #[inline]
+    pub(super) fn prepare_for(&mut self, extra_bytes: usize, longest: usize, max_value_bytes: usize) -> bool {
+        if longest > max_value_bytes {
+            self.bytes.edit(0)[0] |= 1;
+        }
+        if self.reports_hashtable() {
+            longest <= HASHTABLE_MAX_BYTES
+        } else {
+            self.max_listpack_bytes().saturating_add(extra_bytes) <= MAX_SAFE_BYTES
+        }
+    }
+
+    /// Whether the caller must convert to a table after an insertion. `max_entries` is the configured limit for listpacks.
+    #[inline]
+    pub(super) fn needs_table(&self, max_entries: usize) -> bool {
+        let len = self.len();
+        len > max_entries
+            || self.reports_hashtable()
+                && (len > HASHTABLE_MAX_RECORDS || self.bytes.len() > HASHTABLE_MAX_BYTES)
     }
 }
 
@@ -104,7 +136,7 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
     /// Returns the number of records.
     #[inline]
     pub(super) fn len(&self) -> usize {
-        varint::take(&mut &*self.bytes).unwrap_or(0) as usize
+        varint::take(&mut &*self.bytes).unwrap_or(0) as usize / 2
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -221,7 +253,12 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
     /// Requires: the key stays the same, and integers are passed as [`Element::Int`].
     #[inline]
     pub(super) fn replace(&mut self, place: RecordPosition, record: [Element<'_>; PARTS]) {
-        write_record(self.resize(place.bytes, record_len(record)), record);
+        let (old_len, len) = (place.bytes.len(), record_len(record));
+        write_record(self.resize(place.bytes, len), record);
+        // A long value can take most of the block.
+        if len < old_len && self.reports_hashtable() {
+            self.bytes.shrink_if_sparse(self.len());
+        }
     }
 
     /// Appends a record.
@@ -267,8 +304,8 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
     }
 
     fn set_len(&mut self, len: usize) {
-        let old = varint::len_of(self.len() as u64);
-        write_varint(self.resize(0..old, varint::len_of(len as u64)), len as u64);
+        let (old, new) = (self.offset_of(&self.iter()), prefix_of(len, self.reports_hashtable()));
+        write_varint(self.resize(0..old, varint::len_of(new)), new);
     }
 
     /// Replaces `range` by `len` bytes, and returns them to be filled.
@@ -284,6 +321,10 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
         }
         &mut bytes[range.start..][..len]
     }
+}
+
+fn prefix_of(count: usize, reports_hashtable: bool) -> u64 {
+    2 * count as u64 + u64::from(reports_hashtable)
 }
 
 fn record_len<const PARTS: usize>(record: [Element<'_>; PARTS]) -> usize {
@@ -340,7 +381,7 @@ mod tests {
         for seed in 0..10 {
             let mut rng = fastrand::Rng::with_seed(seed);
             // About half of them exist, so the count often changes between one byte and two.
-            let names: Vec<_> = (0..450).map(|_| random_text(&mut rng)).collect();
+            let names: Vec<_> = (0..190).map(|_| random_text(&mut rng)).collect();
             let (mut flat, mut model) = (FlatRecords::<2>::default(), Listpack::new());
             for _ in 0..2000 {
                 let (name, value) = (&names[rng.usize(..names.len())], random_text(&mut rng));

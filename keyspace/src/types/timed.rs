@@ -13,8 +13,8 @@ pub trait ExpiringFields: TypedValue {
     /// Returns `None` if the field does not exist, and otherwise its expiry if it has one.
     fn expiry_of(&self, name: &[u8]) -> Option<Option<i64>>;
 
-    /// Sets or removes the expiry of a field, if it exists.
-    fn set_expiry(&mut self, name: &[u8], at_ms: Option<i64>, limits: &Limits);
+    /// Sets or removes the expiry of a field, if it exists. Returns the previous [`ExpiringFields::expiry_of`].
+    fn set_expiry(&mut self, name: &[u8], at_ms: Option<i64>, limits: &Limits) -> Option<Option<i64>>;
 
     /// Removes fields, and keeps only the names of those that existed.
     fn remove_fields(&mut self, names: &mut Vec<Box<[u8]>>);
@@ -34,11 +34,8 @@ impl ExpiringFields for HashValue {
     }
 
     #[inline]
-    fn set_expiry(&mut self, name: &[u8], at_ms: Option<i64>, _: &Limits) {
-        match at_ms {
-            Some(at_ms) => self.expire_at(name, at_ms),
-            None => self.persist(name),
-        };
+    fn set_expiry(&mut self, name: &[u8], at_ms: Option<i64>, _: &Limits) -> Option<Option<i64>> {
+        self.replace_expiry(name, at_ms)
     }
 
     fn remove_fields(&mut self, names: &mut Vec<Box<[u8]>>) {

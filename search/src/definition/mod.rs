@@ -164,6 +164,13 @@ impl Definition {
         self.fields.len()
     }
 
+    /// Returns the names of the hash fields that the index keeps a reference to: its vectors.
+    pub fn shared_hash_fields(&self) -> impl Iterator<Item = &[u8]> {
+        let is_shared =
+            |field: &&Field| self.key_type == KeyType::Hash && matches!(field.kind, FieldKind::Vector { .. });
+        self.fields.iter().filter(is_shared).map(|field| &field.location.identifier[..])
+    }
+
     /// Whether this definition is `earlier` plus additional fields.
     pub fn extends(&self, earlier: &Definition) -> bool {
         self.fields.len() > earlier.fields.len()

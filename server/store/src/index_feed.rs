@@ -123,7 +123,7 @@ impl Dataset {
     #[cold]
     pub(crate) fn index_change(
         &self,
-        slot: &SlotGuard<'_>,
+        slot: &mut SlotGuard<'_>,
         key: &[u8],
         kind: ChangeKind,
         effects: &mut Effects,
@@ -134,13 +134,12 @@ impl Dataset {
         }
         for index in self.indexes.set.load().covering(key) {
             index.note_use();
-            let entry = slot.get(key);
             let is_document = if effects.is_from_stream && self.defer_key(index, key) {
-                entry
+                slot.get(key)
                     .and_then(|entry| with_source(&index.definition, entry, data_clock::now_ms(), |_| ()))
                     .is_some()
             } else {
-                self.queue_key(index, key, entry, data_clock::now_ms(), effects.payer.clone()).is_some()
+                self.queue_key(index, key, slot, data_clock::now_ms(), effects.payer.clone()).is_some()
             };
             if !is_document || kind == ChangeKind::Written {
                 index.set_written(key, is_document && !effects.is_copying);
@@ -211,11 +210,13 @@ impl Dataset {
         &self,
         index: &LiveIndex,
         key: &[u8],
-        entry: Option<&Entry>,
+        slot: &mut SlotGuard<'_>,
         now_ms: i64,
         payer: ChargedUser,
     ) -> Option<usize> {
         let definition = &index.schema.load();
+        slot.make_fields_shareable(key, definition.shared_hash_fields());
+        let entry = slot.get(key);
         let extract =
             |entry| with_source(definition, entry, now_ms, |source| Document::extract(definition, source));
         let document = entry.and_then(extract);
@@ -282,9 +283,8 @@ impl Dataset {
                 // A key stays stale until it is in the queue, so that no search misses it meanwhile.
                 let Some((slot, key)) = first(from).filter(|_| bytes < STEP_BYTES) else { break };
                 from = slot.index();
-                let Some(guard) = self.lock_indexed(slot) else { break };
-                bytes +=
-                    self.queue_key(index, &key, guard.get(&key), now_ms, ChargedUser::default()).unwrap_or(0);
+                let Some(mut guard) = self.lock_indexed(slot) else { break };
+                bytes += self.queue_key(index, &key, &mut guard, now_ms, ChargedUser::default()).unwrap_or(0);
             }
         });
         Some(from)
@@ -294,14 +294,8 @@ impl Dataset {
         let expired = index.queue.lock().first_expiry().filter(|(at_ms, _)| *at_ms <= now_ms);
         let Some((_, key)) = expired else { return false };
         self.beside_commands(access, || {
-            let slot = self.lock_indexed(Slot::of(&key))?;
-            self.queue_key(
-                index,
-                &key,
-                slot.get(&key),
-                now_ms.max(data_clock::now_ms()),
-                ChargedUser::default(),
-            );
+            let mut slot = self.lock_indexed(Slot::of(&key))?;
+            self.queue_key(index, &key, &mut slot, now_ms.max(data_clock::now_ms()), ChargedUser::default());
             Some(())
         });
         true
@@ -328,18 +322,20 @@ impl Dataset {
                 position = None;
                 break;
             };
-            let Some(guard) = self.lock_indexed(slot) else { break };
+            let Some(mut guard) = self.lock_indexed(slot) else { break };
+            let mut documents = Vec::new();
             let cursor = guard.scan(if slot.index() == first { cursor } else { 0 }, |entry| {
                 visited += 1;
                 let own = index.definition.covers(entry.key()).then_some(index);
                 for index in set.covering(entry.key()).filter(goes_along).map(Arc::as_ref).chain(own) {
                     if with_source(&index.definition, entry, now_ms, |_| ()).is_some() {
-                        bytes += self
-                            .queue_key(index, entry.key(), Some(entry), now_ms, ChargedUser::default())
-                            .unwrap_or(0);
+                        documents.push((index, entry.key().to_vec()));
                     }
                 }
             });
+            for (index, key) in documents {
+                bytes += self.queue_key(index, &key, &mut guard, now_ms, ChargedUser::default()).unwrap_or(0);
+            }
             position = Some(ScanPosition { slot: slot.index() + usize::from(cursor == 0), cursor })
                 .filter(|next| next.slot < protocol::SLOT_COUNT);
         }

@@ -10,6 +10,7 @@ mod differential_pubsub;
 mod field_expiry;
 mod hostile_payloads;
 mod list_compression;
+mod long_values;
 mod metadata;
 mod side_effects;
 mod statistics;

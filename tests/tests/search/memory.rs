@@ -194,3 +194,21 @@ fn the_queued_removals_of_small_keys_cause_no_further_eviction() {
     let keys: u64 = client.ask(&["DBSIZE"]).parse().unwrap();
     assert!((10_000..20_000).contains(&keys), "{keys}");
 }
+
+#[test]
+fn the_vectors_of_small_hashes_are_not_copied() {
+    let server = Server::start(Kind::Balas, &["enable-debug-command yes"]);
+    let client = &mut server.client();
+    let write = |client: &mut Client, n| run(client, &format!("HSET {n} v {n:0960}"));
+    (0..100).for_each(|n| write(client, n));
+    (0..50).for_each(|n| run(client, &format!("HEXPIRE {n} 9999 FIELDS 1 v")));
+    run(client, "FT.CREATE idx SCHEMA v VECTOR FLAT 6 TYPE FLOAT32 DIM 240 DISTANCE_METRIC L2");
+    assert!(found(client, "idx", "*").starts_with("100 "));
+    (100..200).for_each(|n| write(client, n));
+    for line in ["PING", "DEBUG RELOAD"] {
+        run(client, line);
+        assert!(found(client, "idx", "*").starts_with("200 "));
+        let index_bytes = server.info_number("search_used_memory_indexes");
+        assert!((1..50 * 960).contains(&index_bytes), "{index_bytes} after {line}");
+    }
+}

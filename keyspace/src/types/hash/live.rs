@@ -43,7 +43,7 @@ impl<'a> LiveFields<'a> {
     }
 
     /// Returns a field's value in a form that outlives the slot lock. It shares memory with a table, and is copied from
-    /// a listpack.
+    /// flat records.
     pub fn share(self, name: &[u8]) -> Option<SharedBytes> {
         let value = self.get(name)?;
         match &self.hash.repr {

@@ -3,7 +3,7 @@
 //! | encoding | data | used |
 //! |---|---|---|
 //! | `listpack` | field, value, field, value … ([`FlatRecords`]) | within the hash-max-listpack limits, unless they were exceeded before |
-//! | `hashtable` | a table of fields and values | otherwise |
+//! | `hashtable` | a table of fields and values, or flat records while there are few | otherwise |
 //! | `listpackex` | a `listpack`, and the expiries | if fields of a `listpack` have an expiry |
 //!
 //! A hash is a [`PlainHash`], or a [`TimedHash`] as long as a field has an expiry. This module does not read the clock: an
@@ -12,6 +12,7 @@
 
 mod live;
 mod plain;
+mod sharing;
 mod timed;
 mod timed_flat;
 mod timed_table;
@@ -333,12 +334,20 @@ impl HashValue {
 
     /// Sets the expiry of a field. Returns `false` if the field does not exist.
     pub fn expire_at(&mut self, name: &[u8], at_ms: i64) -> bool {
-        self.change_timed(|timed| timed.set_expiry(name, Some(at_ms))).is_some()
+        self.replace_expiry(name, Some(at_ms)).is_some()
     }
 
     /// Removes the expiry of a field. Returns `false` if it had none.
     pub fn persist(&mut self, name: &[u8]) -> bool {
-        self.expires() && self.change_timed(|timed| timed.set_expiry(name, None)).flatten().is_some()
+        self.expires() && self.replace_expiry(name, None).flatten().is_some()
+    }
+
+    /// Sets or removes a field's expiry, and returns the previous one. Returns `None` if the field does not exist.
+    pub(super) fn replace_expiry(&mut self, name: &[u8], at_ms: Option<i64>) -> Option<Option<i64>> {
+        if at_ms.is_none() && !self.expires() {
+            return self.contains(name).then_some(None);
+        }
+        self.change_timed(|timed| timed.set_expiry(name, at_ms))
     }
 
     /// Removes a field. Returns `false` if it does not exist.

@@ -30,15 +30,15 @@ impl PlainHash {
 
     pub(super) fn encoding(&self) -> HashEncoding<'_> {
         match self {
-            PlainHash::FlatRecords(flat) => HashEncoding::Listpack(flat),
-            PlainHash::Table(_) => HashEncoding::Table,
+            PlainHash::FlatRecords(flat) if !flat.reports_hashtable() => HashEncoding::Listpack(flat),
+            _ => HashEncoding::Table,
         }
     }
 
     pub(super) fn encoding_name(&self) -> &'static str {
         match self {
-            PlainHash::FlatRecords(_) => "listpack",
-            PlainHash::Table(_) => "hashtable",
+            PlainHash::FlatRecords(flat) if !flat.reports_hashtable() => "listpack",
+            _ => "hashtable",
         }
     }
 
@@ -101,7 +101,7 @@ impl PlainHash {
     pub(super) fn from_listpack(pack: Listpack, limits: &Limits) -> Result<Self, Corrupt> {
         check_unique(&pack, 2)?;
         let mut hash = PlainHash::FlatRecords(FlatRecords::from_listpack(&pack));
-        hash.convert_if(|flat| flat.len() > limits.hash_max_listpack_entries);
+        hash.convert_if(|flat| flat.needs_table(limits.hash_max_listpack_entries));
         Ok(hash)
     }
 }
@@ -109,9 +109,9 @@ impl PlainHash {
 // ---- Conversions -----------------------------------------------------------------------------------------
 
 impl PlainHash {
-    fn convert_if(&mut self, is_too_large: impl FnOnce(&FlatRecords<2>) -> bool) {
+    pub(super) fn convert_if(&mut self, needs_table: impl FnOnce(&mut FlatRecords<2>) -> bool) {
         let PlainHash::FlatRecords(flat) = self else { return };
-        if is_too_large(flat) {
+        if needs_table(flat) {
             let mut table = Builder::default();
             for [name, value] in flat.iter() {
                 let (mut name_text, mut value_text) = (itoa::Buffer::new(), itoa::Buffer::new());
@@ -137,28 +137,25 @@ impl PlainHash {
         limits: &Limits,
     ) -> usize {
         self.expect(fields.len(), limits);
-        let is_long = |text: &[u8]| text.len() > limits.hash_max_listpack_value_bytes;
-        let (mut bytes, mut any_long) = (0usize, false);
+        let (mut bytes, mut longest) = (0usize, 0);
         for (name, value) in fields {
             bytes = bytes.saturating_add(name.as_ref().len()).saturating_add(value.as_ref().len());
-            any_long |= is_long(name.as_ref()) || is_long(value.as_ref());
+            longest = longest.max(name.as_ref().len()).max(value.as_ref().len());
         }
-        self.convert_if(|flat| any_long || !flat.has_room_for(bytes));
+        self.convert_if(|flat| !flat.prepare_for(bytes, longest, limits.hash_max_listpack_value_bytes));
         let is_new = |(name, value): &&(F, V)| self.set(name.as_ref(), value.as_ref(), limits);
         fields.iter().filter(is_new).count()
     }
 
     /// Sets a field. Returns `true` if it is new.
     pub(super) fn set(&mut self, name: &[u8], value: &[u8], limits: &Limits) -> bool {
-        let longest = name.len().max(value.len());
-        self.convert_if(|flat| {
-            longest > limits.hash_max_listpack_value_bytes || !flat.has_room_for(name.len() + value.len())
-        });
+        let (longest, bytes) = (name.len().max(value.len()), name.len() + value.len());
+        self.convert_if(|flat| !flat.prepare_for(bytes, longest, limits.hash_max_listpack_value_bytes));
         let is_new = match self {
             PlainHash::FlatRecords(flat) => flat.insert([name, value]),
             PlainHash::Table(table) => return table.insert([name, value]),
         };
-        self.convert_if(|flat| flat.len() > limits.hash_max_listpack_entries);
+        self.convert_if(|flat| flat.needs_table(limits.hash_max_listpack_entries));
         is_new
     }
 

@@ -106,6 +106,28 @@ fn conversion_happens_at_the_limits() {
 }
 
 #[test]
+fn a_small_hashtable_stays_flat_up_to_its_limits() {
+    let limits = Limits::default();
+    for expires in [false, true] {
+        let mut hash = HashValue::new();
+        (0..32).for_each(|name| assert!(hash.set(&[name], b"", &limits)));
+        assert!(!expires || hash.expire_at(&[1], 5));
+        // A replaced value does not count toward the limit, and its memory is released.
+        for len in [1900, 1901, 100, 1] {
+            hash.set(&[0], &vec![b'v'; len], &limits);
+            assert_eq!((hash.encoding_name(), hash.free_effort()), ("hashtable", 1));
+            assert!(hash.memory_bytes() < len + 400);
+        }
+        for (name, len) in [(32, 1), (0, 2000), (0, 3000)] {
+            let mut grown = hash.clone();
+            grown.set(&[name], &vec![b'v'; len], &limits);
+            assert!(grown.free_effort() > 1);
+            assert_eq!((check_live(grown.stored())[&vec![name]].len(), grown.expires()), (len, expires));
+        }
+    }
+}
+
+#[test]
 fn loaded_listpacks_are_checked() {
     let limits = tight();
     let pack = |texts: &[&str]| {

@@ -6,13 +6,7 @@ use super::timed_flat::TimedFlat;
 use super::timed_table::TimedTable;
 use crate::defragmenter::Defragmenter;
 use crate::types::Limits;
-use crate::types::packed::PackedTable;
-
-/// Returns whether a hash is small enough to keep as flat records even though OBJECT ENCODING reports `hashtable`. At
-/// this size, a real table's overhead would be about as large as the data.
-fn is_tiny(len: usize, bytes: usize) -> bool {
-    len <= 8 && bytes <= 1024
-}
+use crate::types::flat::FlatRecords;
 
 #[derive(Clone, Debug)]
 pub(super) enum TimedHash {
@@ -30,14 +24,6 @@ impl TimedHash {
     pub(super) fn of(plain: PlainHash) -> TimedHash {
         match plain {
             PlainHash::FlatRecords(flat) => TimedHash::FlatRecords(TimedFlat::of(flat)),
-            PlainHash::Table(table) if is_tiny(table.len(), table.memory_bytes()) => {
-                let mut flat = TimedFlat::default();
-                flat.reports_hashtable = true;
-                for [name, value] in table.iter() {
-                    flat.set(name, value, None);
-                }
-                TimedHash::FlatRecords(flat)
-            }
             PlainHash::Table(table) => TimedHash::Table(Box::new(TimedTable::of(*table))),
         }
     }
@@ -45,13 +31,6 @@ impl TimedHash {
     /// Requires: no field has an expiry.
     pub(super) fn take_plain(&mut self) -> PlainHash {
         match self {
-            TimedHash::FlatRecords(flat) if flat.reports_hashtable => {
-                let mut table = Box::<PackedTable<2>>::default();
-                for Field { name, value, .. } in flat.iter() {
-                    table.insert([&name.to_text(), &value.to_text()]);
-                }
-                PlainHash::Table(table)
-            }
             TimedHash::FlatRecords(flat) => PlainHash::FlatRecords(flat.take_records()),
             TimedHash::Table(table) => PlainHash::Table(Box::new(table.take_lasting())),
         }
@@ -59,7 +38,7 @@ impl TimedHash {
 
     pub(super) fn encoding_name(&self) -> &'static str {
         match self {
-            TimedHash::FlatRecords(flat) if !flat.reports_hashtable => "listpackex",
+            TimedHash::FlatRecords(flat) if !flat.records.reports_hashtable() => "listpackex",
             _ => "hashtable",
         }
     }
@@ -162,11 +141,9 @@ impl TimedHash {
 // ---- Changes ---------------------------------------------------------------------------------------------
 
 impl TimedHash {
-    /// Converts to a table if necessary, before `extra_bytes` are added.
-    fn convert_if(&mut self, extra_bytes: usize, is_too_large: impl FnOnce(&TimedFlat) -> bool) {
+    pub(super) fn convert_if(&mut self, needs_table: impl FnOnce(&mut FlatRecords<2>) -> bool) {
         let TimedHash::FlatRecords(flat) = self else { return };
-        flat.reports_hashtable |= is_too_large(flat);
-        if flat.reports_hashtable && !is_tiny(flat.len(), flat.record_bytes() + extra_bytes) {
+        if needs_table(&mut flat.records) {
             let mut table = Box::<TimedTable>::default();
             for Field { name, value, expires_at_ms } in flat.iter() {
                 table.set(&name.to_text(), &value.to_text(), expires_at_ms);
@@ -177,20 +154,18 @@ impl TimedHash {
 
     /// Chooses the encoding before `count` fields are set.
     pub(super) fn expect(&mut self, count: usize, limits: &Limits) {
-        self.convert_if(0, |_| count > limits.hash_max_listpack_entries);
+        self.convert_if(|_| count > limits.hash_max_listpack_entries);
     }
 
     /// Sets a field with its expiry. Returns `true` if it is new.
     pub(super) fn set(&mut self, name: &[u8], value: &[u8], at_ms: Option<i64>, limits: &Limits) -> bool {
         let (longest, bytes) = (name.len().max(value.len()), name.len() + value.len());
-        self.convert_if(bytes, |flat| {
-            longest > limits.hash_max_listpack_value_bytes || !flat.has_room_for(bytes)
-        });
+        self.convert_if(|flat| !flat.prepare_for(bytes, longest, limits.hash_max_listpack_value_bytes));
         let is_new = match self {
             TimedHash::FlatRecords(flat) => flat.set(name, value, at_ms),
             TimedHash::Table(table) => table.set(name, value, at_ms),
         };
-        self.convert_if(0, |flat| flat.len() > limits.hash_max_listpack_entries);
+        self.convert_if(|flat| flat.needs_table(limits.hash_max_listpack_entries));
         is_new
     }
 

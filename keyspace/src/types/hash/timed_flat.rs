@@ -5,7 +5,7 @@
 //! In an entry, it is packed like this:
 //!
 //! ```text
-//!  │ records │ record (2) · expiry (8) │ … │ number of expiries (1) │ reported as hashtable (1) │
+//!  │ records │ record (2) · expiry (8) │ … │ number of expiries (1) │
 //! ```
 
 use super::Field;
@@ -17,13 +17,12 @@ use crate::types::usable;
 
 #[derive(Clone, Default, Debug)]
 pub(super) struct TimedFlat {
-    records: FlatRecords<2>,
+    /// Only this type may add or remove records, because `expiries` has their indices.
+    pub records: FlatRecords<2>,
     /// Sorted by record index.
     expiries: Vec<Expiry>,
     /// The earliest expiry. Meaningful only if `expiries` is not empty.
     first_ms: i64,
-    /// Whether the hash has exceeded the listpack limits, so that OBJECT ENCODING reports `hashtable`.
-    pub reports_hashtable: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -36,14 +35,14 @@ struct Expiry {
 
 const PACKED_EXPIRY_BYTES: usize = 10;
 
-/// Splits the result of [`TimedFlat::pack`] into the records, the expiries and `reports_hashtable`.
-fn split_pack(bytes: &[u8]) -> (&[u8], impl Iterator<Item = Expiry>, bool) {
-    let (rest, &[count, reports_hashtable]) = bytes.split_last_chunk().expect("a packed hash");
+/// Splits the result of [`TimedFlat::pack`] into the records and the expiries.
+fn split_pack(bytes: &[u8]) -> (&[u8], impl Iterator<Item = Expiry>) {
+    let (&count, rest) = bytes.split_last().expect("a packed hash");
     let (records, expiries) = rest.split_at(rest.len() - usize::from(count) * PACKED_EXPIRY_BYTES);
     let expiries = expiries.as_chunks::<PACKED_EXPIRY_BYTES>().0.iter().map(|&[low, high, at_ms @ ..]| {
         Expiry { record: u16::from_le_bytes([low, high]).into(), at_ms: i64::from_le_bytes(at_ms) }
     });
-    (records, expiries, reports_hashtable != 0)
+    (records, expiries)
 }
 
 /// Returns the earliest expiry of a hash that is packed in its entry, without copying it.
@@ -54,30 +53,26 @@ pub(crate) fn first_packed_ms(bytes: &[u8]) -> Option<i64> {
 impl TimedFlat {
     /// Encodes the hash for inline storage in an entry. Returns `None` if it is too large.
     pub(super) fn pack(&self) -> Option<Vec<u8>> {
-        let len = self.record_bytes() + self.expiries.len() * PACKED_EXPIRY_BYTES + 2;
+        let len = self.records.pack_bytes().len() + self.expiries.len() * PACKED_EXPIRY_BYTES + 1;
         let mut bytes = (len <= INLINE_MAX).then(|| Vec::with_capacity(len))?;
         bytes.extend_from_slice(self.records.pack_bytes());
         for &Expiry { record, at_ms } in &self.expiries {
             bytes.extend((record as u16).to_le_bytes());
             bytes.extend(at_ms.to_le_bytes());
         }
-        bytes.extend([self.expiries.len() as u8, self.reports_hashtable.into()]);
+        bytes.push(self.expiries.len() as u8);
         Some(bytes)
     }
 
     pub(super) fn from_pack(bytes: PackBytes) -> TimedFlat {
-        let (record_bytes, expiries, reports_hashtable) = {
-            let (records, expiries, reports_hashtable) = split_pack(&bytes);
-            (records.len(), expiries.collect(), reports_hashtable)
+        let (record_bytes, expiries) = {
+            let (records, expiries) = split_pack(&bytes);
+            (records.len(), expiries.collect())
         };
         let first_ms = first_packed_ms(&bytes).unwrap_or(i64::MAX);
         let mut records = bytes.into_vec();
         records.truncate(record_bytes);
-        TimedFlat { records: FlatRecords::from_valid(records.into()), expiries, first_ms, reports_hashtable }
-    }
-
-    pub(super) fn record_bytes(&self) -> usize {
-        self.records.pack_bytes().len()
+        TimedFlat { records: FlatRecords::from_valid(records.into()), expiries, first_ms }
     }
 
     pub(super) fn of(records: FlatRecords<2>) -> TimedFlat {
@@ -94,10 +89,6 @@ impl TimedFlat {
 
     pub(super) fn memory_bytes(&self) -> usize {
         self.records.capacity() + self.expiries.capacity() * size_of::<Expiry>()
-    }
-
-    pub(super) fn has_room_for(&self, extra_bytes: usize) -> bool {
-        self.records.has_room_for(extra_bytes)
     }
 
     pub(super) fn first_ms(&self) -> Option<i64> {

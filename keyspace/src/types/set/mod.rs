@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | `intset` | sorted integers | for integers, up to set-max-intset-entries |
 //! | `listpack` | member, member … ([`FlatRecords`]) | within the set-max-listpack limits |
-//! | `hashtable` | a table of members | otherwise |
+//! | `hashtable` | a table of members, or flat records while there are few | otherwise |
 //! | as for a hash | a [hash with empty values](timed) | once any member has been given an expiry |
 //!
 //! The first member determines the encoding of an empty set.
@@ -23,7 +23,7 @@ use super::{Corrupt, Limits};
 use crate::defragmenter::Defragmenter;
 use crate::types::bytes::PackBytes;
 use crate::types::intset::Intset;
-use crate::types::listpack::{Element, Listpack, MAX_SAFE_BYTES, int_entry_len};
+use crate::types::listpack::{Element, Listpack, int_entry_len};
 use crate::types::object::Packing;
 use crate::types::value_type::{FromPack, ValueType};
 use std::borrow::Cow;
@@ -64,8 +64,8 @@ impl SetValue {
     pub fn encoding(&self) -> SetEncoding<'_> {
         match &self.repr {
             Repr::Intset(ints) => SetEncoding::Intset(ints),
-            Repr::FlatRecords(flat) => SetEncoding::Listpack(flat),
-            Repr::Table(_) | Repr::Fields(_) => SetEncoding::Table,
+            Repr::FlatRecords(flat) if !flat.reports_hashtable() => SetEncoding::Listpack(flat),
+            Repr::FlatRecords(_) | Repr::Table(_) | Repr::Fields(_) => SetEncoding::Table,
         }
     }
 
@@ -94,8 +94,8 @@ impl ValueType for SetValue {
     fn encoding_name(&self) -> &'static str {
         match &self.repr {
             Repr::Intset(_) => "intset",
-            Repr::FlatRecords(_) => "listpack",
-            Repr::Table(_) => "hashtable",
+            Repr::FlatRecords(flat) if !flat.reports_hashtable() => "listpack",
+            Repr::FlatRecords(_) | Repr::Table(_) => "hashtable",
             Repr::Fields(fields) => fields.encoding_name(),
         }
     }
@@ -256,21 +256,24 @@ impl SetValue {
         }
     }
 
-    /// Changes the encoding of an intset before a member is added that is not an integer. The result is a
-    /// listpack if all members fit into one.
+    /// Changes the encoding of an intset before a member is added that is not an integer. The result is
+    /// flat records if all members may fit.
     fn leave_intset(&mut self, member: &[u8], limits: &Limits) {
         let Repr::Intset(ints) = &self.repr else { return };
         let ends = [ints.min(), ints.max()];
         let ends = ends.iter().flatten();
         let longest = ends.clone().map(|&end| i64_text_len(end)).max().unwrap_or(0).max(member.len());
         let entry_bytes = ends.map(|&end| int_entry_len(end)).max().unwrap_or(0);
+        let mut flat = FlatRecords::default();
         let fits = ints.len() < limits.set_max_listpack_entries
-            && longest <= limits.set_max_listpack_value_bytes
-            && entry_bytes * ints.len() + member.len() <= MAX_SAFE_BYTES;
+            && flat.prepare_for(
+                entry_bytes * ints.len() + member.len(),
+                longest,
+                limits.set_max_listpack_value_bytes,
+            );
         if !fits {
             return self.convert_to_table();
         }
-        let mut flat = FlatRecords::default();
         ints.iter().for_each(|value| flat.push([Element::Int(value)]));
         self.repr = Repr::FlatRecords(flat);
     }
@@ -307,23 +310,16 @@ impl SetValue {
                 return is_new;
             }
             self.leave_intset(member, limits);
-            // The limits were checked with this member, so it is added without another check.
-            match &mut self.repr {
-                Repr::FlatRecords(flat) => flat.push([Element::of(member)]),
-                Repr::Table(table) => return insert_in_table(table, member),
-                Repr::Intset(_) | Repr::Fields(_) => {}
-            }
-            return true;
         }
         if let Repr::FlatRecords(flat) = &mut self.repr {
             if flat.contains(member) {
                 return false;
             }
-            let fits = flat.len() < limits.set_max_listpack_entries
-                && member.len() <= limits.set_max_listpack_value_bytes
-                && flat.has_room_for(member.len());
-            if fits {
+            if flat.prepare_for(member.len(), member.len(), limits.set_max_listpack_value_bytes) {
                 flat.push([Element::of(member)]);
+                if flat.needs_table(limits.set_max_listpack_entries) {
+                    self.convert_to_table();
+                }
                 return true;
             }
             self.convert_to_table();

@@ -50,12 +50,13 @@ impl ExpiringFields for SetValue {
         }
     }
 
-    fn set_expiry(&mut self, member: &[u8], at_ms: Option<i64>, limits: &Limits) {
-        if at_ms.is_some() && !matches!(self.repr, Repr::Fields(_)) {
+    fn set_expiry(&mut self, member: &[u8], at_ms: Option<i64>, limits: &Limits) -> Option<Option<i64>> {
+        if at_ms.is_some() && !matches!(self.repr, Repr::Fields(_)) && self.contains(member) {
             self.convert_to_fields(limits);
         }
-        if let Repr::Fields(fields) = &mut self.repr {
-            fields.set_expiry(member, at_ms, limits);
+        match &mut self.repr {
+            Repr::Fields(fields) => fields.set_expiry(member, at_ms, limits),
+            _ => self.expiry_of(member),
         }
     }
 

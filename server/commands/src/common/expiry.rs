@@ -117,7 +117,7 @@ impl Expiry {
 }
 
 /// The conditions of EXPIRE, HEXPIRE and similar commands.
-#[derive(Default)]
+#[derive(Default, PartialEq)]
 pub(crate) struct ExpiryConditions {
     nx: bool,
     xx: bool,

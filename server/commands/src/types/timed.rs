@@ -147,22 +147,20 @@ pub(super) fn expire<T: FieldExpiryCommands>(
     let mut changed = Vec::new();
     cx.reply.array(fields.len());
     for name in fields.iter() {
-        let old_ms = value.as_ref().and_then(|value| value.expiry_of(name));
-        let code = match value.as_mut().zip(old_ms) {
-            None => NO_FIELD,
-            Some((_, old_ms)) if !conditions.allow(old_ms, at_ms) => 0,
-            Some((value, _)) if removes => {
-                value.remove_field(name);
-                changed.push(name);
-                2
-            }
-            Some((value, _)) => {
-                value.set_expiry(name, Some(at_ms), &cx.settings.limits);
-                changed.push(name);
-                1
-            }
+        let is_rejected = |value: &T| {
+            conditions != ExpiryConditions::default()
+                && value.expiry_of(name).is_some_and(|old_ms| !conditions.allow(old_ms, at_ms))
         };
-        cx.reply.integer(code);
+        let code = match &mut value {
+            None => None,
+            Some(value) if is_rejected(value) => Some(0),
+            Some(value) if removes => value.remove_field(name).then_some(2),
+            Some(value) => value.set_expiry(name, Some(at_ms), &cx.settings.limits).map(|_| 1),
+        };
+        if matches!(code, Some(1 | 2)) {
+            changed.push(name);
+        }
+        cx.reply.integer(code.unwrap_or(NO_FIELD));
     }
     drop(value);
     if changed.is_empty() {
@@ -210,12 +208,11 @@ pub(super) fn persist<T: FieldExpiryCommands>(
     let mut value = cx.keys.timed_mut::<T>(key, fields.iter())?;
     cx.reply.array(fields.len());
     for name in fields.iter() {
-        let old_ms = value.as_ref().and_then(|value| value.expiry_of(name));
-        cx.reply.integer(match value.as_mut().zip(old_ms) {
+        let old_ms = value.as_mut().and_then(|value| value.set_expiry(name, None, &cx.settings.limits));
+        cx.reply.integer(match old_ms {
             None => NO_FIELD,
-            Some((_, None)) => NO_EXPIRY,
-            Some((value, Some(_))) => {
-                value.set_expiry(name, None, &cx.settings.limits);
+            Some(None) => NO_EXPIRY,
+            Some(Some(_)) => {
                 persisted.add(name);
                 1
             }

@@ -331,7 +331,7 @@ impl PieceReader<'_> {
         }
         for (name, time) in names.iter().zip(times.items()) {
             match time.integer().ok_or_else(invalid_reply)? {
-                at_ms @ 0.. => collection.set_expiry(name, Some(at_ms), &self.limits),
+                at_ms @ 0.. => _ = collection.set_expiry(name, Some(at_ms), &self.limits),
                 -1 => {}
                 // The field has expired or was deleted.
                 _ => _ = collection.remove_field(name),

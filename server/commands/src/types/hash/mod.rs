@@ -148,20 +148,16 @@ fn hdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn hincrby(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, field, delta) = (args.key()?, args.bytes()?, args.i64()?);
-    let present =
-        cx.keys.timed_mut::<HashValue>(key, [field])?.and_then(|hash| hash.get(field).map(|v| v.as_i64()));
-    let old = match present {
+    // Only an existing field can cause an error, so a new hash never stays empty.
+    let mut hash = cx.keys.get_or_create_timed::<HashValue>(key, [field])?;
+    let old = match hash.get(field).map(|value| value.as_i64()) {
         None => 0,
         Some(None) => return Err(ReplyError::of_state("ERR hash value is not an integer")),
         Some(Some(old)) => old,
     };
     let new = old.checked_add(delta).ok_or(ReplyError::INCR_OVERFLOW)?;
-    let text = itoa::Buffer::new().format(new).to_owned();
-    cx.keys.get_or_create_timed::<HashValue>(key, [field])?.update(
-        field,
-        text.as_bytes(),
-        &cx.settings.limits,
-    );
+    hash.update(field, itoa::Buffer::new().format(new).as_bytes(), &cx.settings.limits);
+    drop(hash);
     cx.keys.changed_fields(1, key, "hincrby", [field]);
     cx.reply.integer(new);
     Ok(())

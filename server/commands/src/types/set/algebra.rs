@@ -271,7 +271,9 @@ fn store_timed(
     if !expiries.is_empty() {
         cx.keys.note_field_expiry(key);
         let mut set = cx.keys.get_or_create_timed::<SetValue>(key, [])?;
-        expiries.iter().for_each(|(member, &at_ms)| set.set_expiry(member, Some(at_ms), &cx.settings.limits));
+        expiries
+            .iter()
+            .for_each(|(member, &at_ms)| _ = set.set_expiry(member, Some(at_ms), &cx.settings.limits));
     }
     if is_logged {
         log_all_times::<SetValue>(cx, key);

@@ -122,7 +122,7 @@ fn add(cx: &mut Cx<'_>, key: &[u8], members: Argv<'_>, expiry: Expiry) -> Result
     for member in members.iter() {
         let is_new = set.insert(member, limits);
         match expiry {
-            Expiry::At(at_ms) => set.set_expiry(member, Some(at_ms), limits),
+            Expiry::At(at_ms) => _ = set.set_expiry(member, Some(at_ms), limits),
             Expiry::Remove if set.stored().expires_at(member).is_some() => {
                 set.set_expiry(member, None, limits);
                 has_persisted = true;

@@ -1,0 +1,51 @@
+//! Converts a hash to a table, so that a search index can [share](super::LiveFields::share) its vectors.
+
+use super::{HashValue, PlainHash, Repr, TimedHash};
+use crate::{Entry, SlotData};
+
+/// A copy of a shorter value takes less memory than the overhead of a table.
+const MIN_SHARED_BYTES: usize = 128;
+
+impl SlotData {
+    /// See [`Entry::make_fields_shareable`]. The contents stay the same, so a snapshot need not save the key first.
+    pub fn make_fields_shareable<'n>(&mut self, key: &[u8], names: impl Iterator<Item = &'n [u8]>) {
+        let mut names = names.peekable();
+        if names.peek().is_some()
+            && let Some(entry) = self.entry_to_move(key)
+        {
+            entry.make_fields_shareable(names);
+        }
+    }
+}
+
+impl Entry {
+    /// Converts a hash to a table if one of these fields is worth sharing, unless that would change OBJECT ENCODING.
+    pub fn make_fields_shareable<'n>(&mut self, mut names: impl Iterator<Item = &'n [u8]>) {
+        let needs_table = self.collection::<HashValue>().is_some_and(|hash| {
+            hash.is_flat_hashtable()
+                && names.any(|name| hash.get(name).is_some_and(|value| value.text_len() >= MIN_SHARED_BYTES))
+        });
+        if needs_table && let Some(mut hash) = self.collection_mut::<HashValue>() {
+            hash.convert_to_table();
+        }
+    }
+}
+
+impl HashValue {
+    /// Whether the hash is reported as `hashtable`, but stored as flat records.
+    fn is_flat_hashtable(&self) -> bool {
+        match &self.repr {
+            Repr::Plain(plain) => matches!(plain, PlainHash::FlatRecords(flat) if flat.reports_hashtable()),
+            Repr::Timed(timed) => {
+                matches!(&**timed, TimedHash::FlatRecords(flat) if flat.records.reports_hashtable())
+            }
+        }
+    }
+
+    fn convert_to_table(&mut self) {
+        match &mut self.repr {
+            Repr::Plain(plain) => plain.convert_if(|_| true),
+            Repr::Timed(timed) => timed.convert_if(|_| true),
+        }
+    }
+}
