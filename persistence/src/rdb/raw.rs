@@ -48,14 +48,17 @@ pub struct Footprint {
     /// The key's size in bytes when stored in Balas.
     pub bytes: u64,
     /// The number of elements outside listpacks and intsets. Other servers allocate each of them separately.
+    /// The fixed cost of their hash table counts as a few more, because Balas needs no table for a small `hashtable`.
     pub unpacked_elements: u64,
 }
 
 impl Footprint {
     pub(super) fn of(key: &[u8], value: Value) -> Footprint {
+        const ELEMENTS_PER_TABLE: u64 = 4;
         let unpacked_elements = match &value {
-            Value::Object(object) if matches!(object.encoding_name(), "hashtable" | "skiplist") => {
-                object.len() as u64
+            Value::Object(object) if object.encoding_name() == "skiplist" => object.len() as u64,
+            Value::Object(object) if object.encoding_name() == "hashtable" => {
+                object.len() as u64 + ELEMENTS_PER_TABLE
             }
             _ => 0,
         };

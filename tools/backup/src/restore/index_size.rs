@@ -124,6 +124,8 @@ struct SampleIndex {
     index: Index,
     /// The growth curve: pairs of cumulative document bytes and index memory, starting at zero.
     growth: Vec<(u64, u64)>,
+    /// How much the sampled hashes have grown in order to share their vectors with the index.
+    hash_growth_bytes: usize,
     /// The count and total size of all documents, including those that did not fit in the sample.
     count: u64,
     bytes: u64,
@@ -132,7 +134,14 @@ struct SampleIndex {
 impl SampleIndex {
     fn new(definition: &Arc<Definition>) -> SampleIndex {
         let index = Index::new(definition.clone(), 0);
-        SampleIndex { definition: definition.clone(), index, growth: vec![(0, 0)], count: 0, bytes: 0 }
+        SampleIndex {
+            definition: definition.clone(),
+            index,
+            growth: vec![(0, 0)],
+            hash_growth_bytes: 0,
+            count: 0,
+            bytes: 0,
+        }
     }
 
     fn add(&mut self, raw: &RawKey<'_>, bytes_max: usize) -> Result<(), ReadError> {
@@ -141,7 +150,10 @@ impl SampleIndex {
         let has_room =
             memory as usize + self.index.shared_bytes() + size_of_val(&self.growth[..]) < bytes_max;
         let (ValueBody::Small(value), true) = (raw.body, has_room) else { return Ok(()) };
-        let Some(entry) = raw.form.entry(&raw.key, value, &raw.supplement)? else { return Ok(()) };
+        let Some(mut entry) = raw.form.entry(&raw.key, value, &raw.supplement)? else { return Ok(()) };
+        let loaded_bytes = entry.memory_bytes();
+        entry.make_fields_shareable(self.definition.shared_hash_fields());
+        self.hash_growth_bytes += entry.memory_bytes().saturating_sub(loaded_bytes);
         let mut put =
             |source: Source<'_>| self.index.put(&raw.key, Document::extract(&self.definition, source));
         if let Some(hash) = entry.collection::<HashValue>() {
@@ -149,7 +161,7 @@ impl SampleIndex {
         } else if let Some(json) = entry.collection::<JsonValue>() {
             put(Source::Json(json.root()));
         }
-        self.growth.push((sampled + raw.bytes, self.index.memory_bytes() as u64));
+        self.growth.push((sampled + raw.bytes, (self.index.memory_bytes() + self.hash_growth_bytes) as u64));
         Ok(())
     }
 
