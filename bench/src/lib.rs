@@ -25,6 +25,7 @@ pub mod sync;
 pub mod migration;
 pub mod lua;
 mod documents;
+mod records;
 pub mod operations;
 pub mod data;
 pub mod shapes;

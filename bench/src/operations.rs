@@ -3,6 +3,7 @@
 use crate::documents;
 use crate::error::BenchError;
 use crate::lua;
+use crate::records;
 use crate::script::{Script, Step};
 
 /// Operations that run one after the other on the same data, on a new server.
@@ -71,7 +72,15 @@ fn store(s: &mut Script<'_>, key: &str, len: usize) -> Result<(), BenchError> {
     s.send(&[b"SET", key.as_bytes(), &vec![b'x'; len]])
 }
 
+fn toggle_token_expiry(s: &mut Script<'_>, n: u64) -> Result<(), BenchError> {
+    match n % 2 {
+        0 => s.words(&format!("HEXPIRE session:{} 1000 FIELDS 1 token", n / 2)),
+        _ => s.words(&format!("HPERSIST session:{} FIELDS 1 token", n / 2)),
+    }
+}
+
 const KEYS: u64 = 200_000;
+const RECORDS: u64 = 50_000;
 const SMALL_SETS: u64 = 200;
 
 pub const STRINGS: (u64, Step) = (KEYS, words!(|s, n| "SET key:{n} value:{n}"));
@@ -164,6 +173,25 @@ pub const GROUPS: &[Group] = &[
         op("COPY, hash of 100 k", 5, 1, words!(|s, _| "COPY h1 h2 REPLACE")),
         op("HDEL in 1 M", KEYS, 16, words!(|s, n| "HDEL h field:{n}")),
         op("DEL, hash of 800 k", 1, 1, words!(|s, _| "DEL h")),
+    ] },
+    Group { fill: &[(RECORDS, records::store_session)], operations: &[
+        op("HGET, sessions", HUNDRED_THOUSAND, 16, words!(|s, _| "HGET session:{} count", random(s, RECORDS))),
+        op("HSET, sessions", HUNDRED_THOUSAND, 16, words!(|s, n| "HSET session:{} state {}", random(s, RECORDS), ["new", "active", "completed"][n as usize % 3])),
+        op("HINCRBY, sessions", HUNDRED_THOUSAND, 16, words!(|s, _| "HINCRBY session:{} count 1", random(s, RECORDS))),
+        op("HGETALL, sessions", HUNDRED_THOUSAND, 16, words!(|s, _| "HGETALL session:{}", random(s, RECORDS))),
+        op("HEXPIRE, then HPERSIST, sessions", 2 * RECORDS, 16, toggle_token_expiry),
+    ] },
+    Group { fill: &[(RECORDS, records::store_job)], operations: &[
+        op("HGET, jobs", HUNDRED_THOUSAND, 16, words!(|s, _| "HGET job:{} count", random(s, RECORDS))),
+        op("HSET, jobs", HUNDRED_THOUSAND, 16, words!(|s, n| "HSET job:{} state {}", random(s, RECORDS), ["new", "active", "completed"][n as usize % 3])),
+        op("HINCRBY, jobs", HUNDRED_THOUSAND, 16, words!(|s, _| "HINCRBY job:{} count 1", random(s, RECORDS))),
+        op("HGETALL, jobs", HUNDRED_THOUSAND, 16, words!(|s, _| "HGETALL job:{}", random(s, RECORDS))),
+    ] },
+    Group { fill: &[(RECORDS, records::store_largest)], operations: &[
+        op("HGET, 32 fields and 2 KB", HUNDRED_THOUSAND, 16, words!(|s, _| "HGET largest:{} count", random(s, RECORDS))),
+        op("HSET, 32 fields and 2 KB", HUNDRED_THOUSAND, 16, words!(|s, n| "HSET largest:{} state {}", random(s, RECORDS), ["new", "active", "completed"][n as usize % 3])),
+        op("HINCRBY, 32 fields and 2 KB", HUNDRED_THOUSAND, 16, words!(|s, _| "HINCRBY largest:{} count 1", random(s, RECORDS))),
+        op("HGETALL, 32 fields and 2 KB", HUNDRED_THOUSAND, 16, words!(|s, _| "HGETALL largest:{}", random(s, RECORDS))),
     ] },
     Group { fill: &[BIG_SET, TWO_SETS, (MILLION, words!(|s, n| "SADD ints {}", n * 7))], operations: &[
         op("SISMEMBER in 1 M", KEYS, 16, words!(|s, _| "SISMEMBER s member:{}", random(s, 2 * MILLION))),

@@ -5,6 +5,7 @@ use crate::documents;
 use crate::error::BenchError;
 use crate::operations::{self, MILLION};
 use crate::proc;
+use crate::records;
 use crate::script::{Script, Step};
 use crate::server::Server;
 use crate::table;
@@ -27,6 +28,9 @@ const SHAPES: &[Shape] = &[
     Shape { name: "set of 1 M integers", count: MILLION, add: |s, n| s.words(&format!("SADD s {}", n * 7919)) },
     Shape { name: "100 k hashes of 20 fields", count: 2 * MILLION, add: |s, n| s.words(&format!("HSET hash:{} field:{} value:{n}", n / 20, n % 20)) },
     Shape { name: "300 k hashes of 10 fields", count: 3 * MILLION, add: |s, n| s.words(&format!("HSET hash:{} field:{} value:{n}", n / 10, n % 10)) },
+    Shape { name: "200 k session hashes", count: 200_000, add: records::store_session },
+    Shape { name: "200 k job hashes", count: 200_000, add: records::store_job },
+    Shape { name: "50 k hashes of 32 fields and 2 KB", count: 50_000, add: records::store_largest },
     Shape { name: "500 k sets of 5 strings", count: 2_500_000, add: |s, n| s.words(&format!("SADD set:{} member:{n}", n / 5)) },
     Shape { name: "500 k sets of 5 integers", count: 2_500_000, add: |s, n| s.words(&format!("SADD set:{} {n}", n / 5)) },
     Shape { name: "10 k sorted sets of 300", count: 3 * MILLION, add: |s, n| s.words(&format!("ZADD zset:{} {} member:{}", n / 300, n * 31 % 300, n % 300)) },
