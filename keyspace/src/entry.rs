@@ -293,6 +293,10 @@ impl Entry {
                 let copy = T::take_object(unpack(packing, bytes, ROOM_BYTES))?;
                 Some(RefMut::copied(self, copy))
             }
+            None if T::from_object(self.object_arc()?)?.is_flat_hashtable() => {
+                let value = std::mem::replace(T::from_object_mut(self.object_mut()?)?, T::new());
+                Some(RefMut::copied(self, value))
+            }
             None => self.object_mut().and_then(T::from_object_mut).map(RefMut::outside),
         }
     }

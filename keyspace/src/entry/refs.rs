@@ -2,6 +2,7 @@
 
 use crate::entry::{Entry, NewValue};
 use crate::object::{Object, TypedValue};
+use crate::types::bytes::INLINE_MAX;
 use std::fmt;
 use std::mem;
 use std::ops::{Deref, DerefMut};
@@ -111,7 +112,16 @@ impl<T: TypedValue> DerefMut for RefMut<'_, T> {
 impl<T: TypedValue> Drop for InlineCopy<'_, T> {
     #[inline]
     fn drop(&mut self) {
-        if self.is_changed {
+        let mut must_store = self.is_changed;
+        // A flat `hashtable` is moved out of its separate object while it is edited, because removing one long value can
+        // make it small enough for the entry. If it is still too large, it returns to that object.
+        if let Some(outside) = self.entry.object_mut().and_then(T::from_object_mut) {
+            must_store &= self.value.pack().is_some_and(|(_, bytes)| bytes.len() <= INLINE_MAX);
+            if !must_store {
+                mem::swap(outside, &mut self.value);
+            }
+        }
+        if must_store {
             let object = mem::replace(&mut self.value, T::new()).into_object();
             self.entry.set_value(NewValue::Object(object));
         }

@@ -37,11 +37,23 @@ impl PackBytes {
     /// Moves the bytes to a [smaller block](smaller_block), if there is one.
     pub(crate) fn shrink_if_sparse(&mut self, elements: usize) {
         if let Some(capacity) = smaller_block(self.len(), elements, self.capacity()) {
-            // With `shrink_to`, the allocator would keep a block that is at least half full.
-            let mut copy = Vec::with_capacity(capacity);
-            copy.extend_from_slice(self);
-            self.0 = Cow::Owned(copy);
+            self.reallocate(capacity);
         }
+    }
+
+    /// Moves the bytes to the smallest block that holds them.
+    pub(crate) fn shrink_to_fit(&mut self) {
+        let capacity = usable(self.len());
+        if capacity < self.capacity() {
+            self.reallocate(capacity);
+        }
+    }
+
+    fn reallocate(&mut self, capacity: usize) {
+        // With `Vec::shrink_to`, the allocator would keep a block that is at least half full.
+        let mut copy = Vec::with_capacity(capacity);
+        copy.extend_from_slice(self);
+        self.0 = Cow::Owned(copy);
     }
 
     /// Returns the allocated capacity, which is 0 for borrowed bytes.

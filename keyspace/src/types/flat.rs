@@ -14,7 +14,7 @@
 //!
 //! **Invariant:** the canonical text of an `i64` is stored as an integer, so equal keys have equal bytes.
 
-use super::bytes::PackBytes;
+use super::bytes::{INLINE_MAX, PackBytes};
 use super::chunk::{data_len, decode, element_len, header_of, write_data};
 use super::listpack::{self, Element, Listpack, MAX_SAFE_BYTES};
 use super::{allocated, varint};
@@ -25,7 +25,7 @@ use std::ops::Range;
 /// The maximum number of extra bytes that an element needs in a listpack.
 const LISTPACK_EXTRA_BYTES: usize = 6;
 /// The maximum number of records that are reported as `hashtable`. With twice as many, a lookup is slower than in Redis.
-const HASHTABLE_MAX_RECORDS: usize = 32;
+pub(super) const HASHTABLE_MAX_RECORDS: usize = 32;
 /// Their maximum size. Larger ones would save less than a tenth of a table's memory, and be slower to change.
 const HASHTABLE_MAX_BYTES: usize = 2048;
 
@@ -106,12 +106,16 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
         self.bytes[0] & 1 == 1
     }
 
+    pub(super) fn mark_as_hashtable(&mut self) {
+        self.bytes.edit(0)[0] |= 1;
+    }
+
     /// Prepares for new elements of `extra_bytes` in total, of which the longest has `longest` bytes. `max_value_bytes`
     /// is the configured limit for listpacks. Returns `false` if the caller must convert to a table first.
     #[inline]
     pub(super) fn prepare_for(&mut self, extra_bytes: usize, longest: usize, max_value_bytes: usize) -> bool {
         if longest > max_value_bytes {
-            self.bytes.edit(0)[0] |= 1;
+            self.mark_as_hashtable();
         }
         if self.reports_hashtable() {
             longest <= HASHTABLE_MAX_BYTES
@@ -257,7 +261,7 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
         write_record(self.resize(place.bytes, len), record);
         // A long value can take most of the block.
         if len < old_len && self.reports_hashtable() {
-            self.bytes.shrink_if_sparse(self.len());
+            self.shrink();
         }
     }
 
@@ -281,7 +285,7 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
     pub(super) fn remove_at(&mut self, place: RecordPosition) {
         self.resize(place.bytes, 0);
         self.set_len(self.len() - 1);
-        self.bytes.shrink_if_sparse(self.len());
+        self.shrink();
     }
 
     /// Keeps only the records for which `keep` returns true.
@@ -300,7 +304,17 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
         kept.extend_from_slice(&self.bytes[from..]);
         self.bytes = kept.into();
         self.set_len(len);
-        self.bytes.shrink_if_sparse(self.len());
+        self.shrink();
+    }
+
+    fn shrink(&mut self) {
+        // A `hashtable` keeps no spare room, so that it takes the same memory as after loading. Smaller buffers are
+        // about to be copied into their entry.
+        if self.reports_hashtable() && self.bytes.capacity() > INLINE_MAX {
+            self.bytes.shrink_to_fit();
+        } else {
+            self.bytes.shrink_if_sparse(self.len());
+        }
     }
 
     fn set_len(&mut self, len: usize) {

@@ -49,6 +49,10 @@ impl Object {
         with_value!(self, value => value.encoding_name())
     }
 
+    pub fn is_flat_hashtable(&self) -> bool {
+        with_value!(self, value => value.is_flat_hashtable())
+    }
+
     pub fn len(&self) -> usize {
         with_value!(self, value => value.len())
     }

@@ -45,6 +45,12 @@ pub trait ValueType: Clone + Debug + Default {
     fn pack(&self) -> Option<(Packing, Cow<'_, [u8]>)> {
         None
     }
+
+    /// Whether OBJECT ENCODING reports `hashtable`, but the value is small enough to be stored without a table.
+    #[inline]
+    fn is_flat_hashtable(&self) -> bool {
+        false
+    }
 }
 
 /// A type whose small values are stored in their entries.

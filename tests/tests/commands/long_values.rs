@@ -113,3 +113,28 @@ fn a_scan_misses_no_field_if_a_reload_compacts_the_hash() {
     }
     assert!((0..10).all(|n| seen.contains(&n.to_string())), "{seen:?}");
 }
+
+#[test]
+fn a_record_that_shrinks_takes_no_more_memory_than_after_loading() {
+    let server = Server::start(Kind::Balas, DEBUG);
+    let client = &mut server.client();
+    let extra = "x".repeat(800);
+    let mut histories = vec![format!("HSET k a {extra}{extra}{extra}; HSET k a 1; HEXPIRE k 9999 FIELDS 1 a")];
+    for len in [300, 870, 1100] {
+        let kept = "y".repeat(len);
+        histories.extend([
+            format!("HSET k a {kept} b {extra}; HDEL k none; HDEL k b"),
+            format!("HSET k a {kept} b {extra}; HINCRBY k n 1; HSET k b 0"),
+            format!("HSETEX k EX 9999 FIELDS 2 a {kept} b {extra}; HDEL k b; HPERSIST k FIELDS 1 a"),
+            format!("SADD k {kept} {extra}; SREM k {extra}"),
+        ]);
+    }
+    for (index, history) in histories.iter().enumerate() {
+        client.ok(&["FLUSHALL"]);
+        history.split("; ").for_each(|line| drop(client.call_line(line)));
+        let written = client.call_line("MEMORY USAGE k");
+        assert_eq!(client.ask(&["OBJECT", "ENCODING", "k"]), "hashtable");
+        client.ok(&["DEBUG", "RELOAD"]);
+        assert_eq!(client.call_line("MEMORY USAGE k"), written, "history {index}");
+    }
+}

@@ -152,6 +152,16 @@ impl HashValue {
 impl ValueType for HashValue {
     const NAME: &'static str = "hash";
 
+    #[inline]
+    fn is_flat_hashtable(&self) -> bool {
+        match &self.repr {
+            Repr::Plain(plain) => matches!(plain, PlainHash::FlatRecords(flat) if flat.reports_hashtable()),
+            Repr::Timed(timed) => {
+                matches!(&**timed, TimedHash::FlatRecords(flat) if flat.records.reports_hashtable())
+            }
+        }
+    }
+
     fn encoding_name(&self) -> &'static str {
         match &self.repr {
             Repr::Plain(plain) => plain.encoding_name(),

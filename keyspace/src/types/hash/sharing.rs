@@ -1,6 +1,7 @@
 //! Converts a hash to a table, so that a search index can [share](super::LiveFields::share) its vectors.
 
-use super::{HashValue, PlainHash, Repr, TimedHash};
+use super::{HashValue, Repr};
+use crate::types::value_type::ValueType;
 use crate::{Entry, SlotData};
 
 /// A copy of a shorter value takes less memory than the overhead of a table.
@@ -32,16 +33,6 @@ impl Entry {
 }
 
 impl HashValue {
-    /// Whether the hash is reported as `hashtable`, but stored as flat records.
-    fn is_flat_hashtable(&self) -> bool {
-        match &self.repr {
-            Repr::Plain(plain) => matches!(plain, PlainHash::FlatRecords(flat) if flat.reports_hashtable()),
-            Repr::Timed(timed) => {
-                matches!(&**timed, TimedHash::FlatRecords(flat) if flat.records.reports_hashtable())
-            }
-        }
-    }
-
     fn convert_to_table(&mut self) {
         match &mut self.repr {
             Repr::Plain(plain) => plain.convert_if(|_| true),

@@ -6,7 +6,8 @@ use super::timed_flat::TimedFlat;
 use super::timed_table::TimedTable;
 use crate::defragmenter::Defragmenter;
 use crate::types::Limits;
-use crate::types::flat::FlatRecords;
+use crate::types::flat::{FlatRecords, HASHTABLE_MAX_RECORDS};
+use crate::types::bytes::INLINE_MAX;
 
 #[derive(Clone, Debug)]
 pub(super) enum TimedHash {
@@ -24,6 +25,15 @@ impl TimedHash {
     pub(super) fn of(plain: PlainHash) -> TimedHash {
         match plain {
             PlainHash::FlatRecords(flat) => TimedHash::FlatRecords(TimedFlat::of(flat)),
+            // For a table that has shrunk this far, a second table and an expiry index would double the memory.
+            PlainHash::Table(table) if table.len() <= HASHTABLE_MAX_RECORDS && table.memory_bytes() <= INLINE_MAX => {
+                let mut flat = FlatRecords::default();
+                flat.mark_as_hashtable();
+                for record in table.iter() {
+                    flat.insert(record);
+                }
+                TimedHash::FlatRecords(TimedFlat::of(flat))
+            }
             PlainHash::Table(table) => TimedHash::Table(Box::new(TimedTable::of(*table))),
         }
     }

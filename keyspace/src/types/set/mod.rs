@@ -91,6 +91,11 @@ impl SetValue {
 impl ValueType for SetValue {
     const NAME: &'static str = "set";
 
+    #[inline]
+    fn is_flat_hashtable(&self) -> bool {
+        matches!(&self.repr, Repr::FlatRecords(flat) if flat.reports_hashtable())
+    }
+
     fn encoding_name(&self) -> &'static str {
         match &self.repr {
             Repr::Intset(_) => "intset",
