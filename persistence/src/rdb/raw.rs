@@ -48,26 +48,27 @@ pub struct Footprint {
     /// The key's size in bytes when stored in Balas.
     pub bytes: u64,
     /// The number of elements outside listpacks and intsets. Other servers allocate each of them separately.
-    /// The fixed cost of their hash table counts as a few more, because Balas needs no table for a small `hashtable`.
     pub unpacked_elements: u64,
+    /// The number of small hashes and sets that Balas stores without a hash table, but other servers with one.
+    pub omitted_tables: u64,
 }
 
 impl Footprint {
     pub(super) fn of(key: &[u8], value: Value) -> Footprint {
-        const ELEMENTS_PER_TABLE: u64 = 4;
-        let unpacked_elements = match &value {
-            Value::Object(object) if object.encoding_name() == "skiplist" => object.len() as u64,
-            Value::Object(object) if object.encoding_name() == "hashtable" => {
-                object.len() as u64 + ELEMENTS_PER_TABLE
-            }
-            _ => 0,
-        };
-        Footprint { bytes: value.into_entry(key, None).memory_bytes() as u64, unpacked_elements }
+        let mut footprint = Footprint::default();
+        if let Value::Object(object) = &value
+            && matches!(object.encoding_name(), "hashtable" | "skiplist")
+        {
+            footprint.unpacked_elements = object.len() as u64;
+            footprint.omitted_tables = object.is_flat_hashtable().into();
+        }
+        Footprint { bytes: value.into_entry(key, None).memory_bytes() as u64, ..footprint }
     }
 
     pub fn include(&mut self, other: Footprint) {
         self.bytes = self.bytes.saturating_add(other.bytes);
         self.unpacked_elements += other.unpacked_elements;
+        self.omitted_tables += other.omitted_tables;
     }
 }
 

@@ -81,7 +81,7 @@ impl RawKey<'_> {
                 self.form.check(&self.key, value, &self.supplement).map_err(|error| damaged(&error))
             }
             (_, Some(checked)) => checked.as_ref().copied().map_err(damaged),
-            _ => Ok(Some(Footprint { bytes: self.bytes, unpacked_elements: 0 })),
+            _ => Ok(Some(Footprint { bytes: self.bytes, ..Footprint::default() })),
         }
     }
 

@@ -249,10 +249,16 @@ fn overheads(master: &Master) -> (u64, u64, u64) {
     }
 }
 
+/// Returns the fixed cost of a small hash or set with a long value. Only Balas 0.5 and later need no table for it.
+fn small_table_bytes(info: &Info) -> u64 {
+    let version = info.text("balas_version").split('.').map_while(|number| number.parse::<u64>().ok());
+    if version.ge([0, 5]) { 0 } else { 160 }
+}
+
 fn needed_bytes(slot: &SlotUsage, master: &Master, is_rounded: bool) -> u64 {
     let (per_key, per_expiry, per_element) = overheads(master);
     let overhead =
-        slot.keys * per_key + slot.expiring_keys * per_expiry + slot.memory.unpacked_elements * per_element;
+        slot.keys * per_key + slot.expiring_keys * per_expiry + slot.memory.unpacked_elements * per_element + slot.memory.omitted_tables * small_table_bytes(&master.info);
     slot.memory.bytes.saturating_add(overhead + if is_rounded { slot.rounding_bytes } else { 0 })
 }
 
